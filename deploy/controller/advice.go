@@ -17,8 +17,9 @@ const (
 	admitted = metasrvpb.DecisionState_DECISION_STATE_ADMITTED
 	running  = metasrvpb.DecisionState_DECISION_STATE_RUNNING
 
-	kindAdd    = metasrvpb.DecisionKind_DECISION_KIND_ADD_NODE
-	kindRemove = metasrvpb.DecisionKind_DECISION_KIND_REMOVE_NODE
+	kindAdd     = metasrvpb.DecisionKind_DECISION_KIND_ADD_NODE
+	kindRemove  = metasrvpb.DecisionKind_DECISION_KIND_REMOVE_NODE
+	kindReplace = metasrvpb.DecisionKind_DECISION_KIND_REPLACE_NODE
 )
 
 // planAdvice turns capacity decisions into the wanted number of datanodes. Each decision implies an
@@ -41,7 +42,7 @@ func (o *snapshot) planAdvice() (next step) {
 		case d.Kind == kindRemove:
 			next = firstOf(next, o.followRemove(d))
 		default:
-			next = firstOf(next, refuse(d, "a StatefulSet would start the pod on the same volume; see docs/platform.md for the steps"))
+			next = firstOf(next, o.followReplace(d))
 		}
 	}
 	next.optional = true // a decision may wait for hours, for a time window
@@ -60,12 +61,14 @@ func (o *snapshot) isCleared(d *metasrvpb.Decision) bool {
 func (o *snapshot) followAdd(d *metasrvpb.Decision) step {
 	s, before := o.datanodes, int(d.Datanodes)
 	switch {
+	case s.wanted == before-1 && s.replicas() == before && before <= o.cfg.maxDatanodes:
+		return s.advise(before) // the pod that is being drained stays
 	case s.wanted != before && s.wanted != before+1:
 		return refuse(d, fmt.Sprintf("the advice is for %d datanodes, but the StatefulSet is to have %d", before, s.wanted))
 	case s.wanted == before && before >= o.cfg.maxDatanodes:
 		return refuse(d, "the StatefulSet has its maximum of pods")
 	case !isAccepted(d):
-		return accept(d)
+		return o.accept(d)
 	case s.wanted == before:
 		return s.advise(before + 1)
 	case s.replicas() > before && s.slots[before].isReady() && slices.ContainsFunc(s.slots[before].nodes, isInUse):
@@ -76,19 +79,17 @@ func (o *snapshot) followAdd(d *metasrvpb.Decision) step {
 
 func (o *snapshot) followRemove(d *metasrvpb.Decision) step {
 	s := o.datanodes
-	p, n := s.findNode(d.FromNodeId)
-	needsMore := slices.ContainsFunc(o.cluster.advice, func(other *metasrvpb.Decision) bool { return other.Kind == kindAdd })
+	p, _ := s.findNode(d.FromNodeId)
+	needsMore := slices.ContainsFunc(o.cluster.advice, func(other *metasrvpb.Decision) bool { return other.Kind != kindRemove })
 	switch {
 	case isAccepted(d) && (p == nil || p.ordinal >= s.replicas()):
 		return finish(d)
 	case p == nil || p.ordinal < s.wanted-1:
 		return refuse(d, fmt.Sprintf("node %d is not in the last pod of the StatefulSet %s", d.FromNodeId, s.Name))
-	case needsMore && isAccepted(d) && p.ordinal == s.wanted && n.Drain != drained:
-		return s.advise(p.ordinal + 1)
 	case p.ordinal < s.wanted && (needsMore || s.wanted <= o.cfg.minDatanodes):
 		return refuse(d, "the datanode is needed")
 	case !isAccepted(d):
-		return accept(d)
+		return o.accept(d)
 	case p.ordinal < s.wanted:
 		return s.advise(p.ordinal)
 	}
@@ -96,17 +97,18 @@ func (o *snapshot) followRemove(d *metasrvpb.Decision) step {
 }
 
 func (s *set) advise(size int) step {
+	size -= s.extra
 	return annotate(fmt.Sprintf("setting the wanted number of datanodes to %d", size), statefulSets, s, changes{advisedKey: new(strconv.Itoa(size))})
 }
 
 // accept lets metasrv check d again. Without a webhook, metasrv leaves the approval to its
 // platform, even in mode auto.
-func accept(d *metasrvpb.Decision) step {
+func (o *snapshot) accept(d *metasrvpb.Decision) step {
 	if d.State == proposed {
 		request := &metasrvpb.ReviewDecisionRequest{DecisionId: d.DecisionId, Approve: true, Reviewer: program}
 		return call(fmt.Sprintf("approving decision %d", d.DecisionId), metasrvClient.ReviewDecision, request)
 	}
-	return report(fmt.Sprintf("accepting decision %d", d.DecisionId), d, metasrvpb.DecisionOutcome_DECISION_OUTCOME_ACCEPTED, "")
+	return o.yieldOnFailure(report(fmt.Sprintf("accepting decision %d", d.DecisionId), d, metasrvpb.DecisionOutcome_DECISION_OUTCOME_ACCEPTED, ""))
 }
 
 func finish(d *metasrvpb.Decision) step {

@@ -101,6 +101,15 @@ func (o *snapshot) withKubectl(text string) string {
 	return strings.ReplaceAll(text, ": metactl ", fmt.Sprintf(": kubectl -n %s exec service/%s -- metactl ", o.cfg.namespace, o.cfg.name))
 }
 
+// yieldOnFailure turns s into a wait during its backoff, so that later steps of the plan can run.
+// It is for requests that metasrv may refuse for hours.
+func (o *snapshot) yieldOnFailure(s step) step {
+	if last := o.failures[s.text]; o.now.Sub(last.at) < last.backoff {
+		return step{text: last.status}
+	}
+	return s
+}
+
 // take executes a step, and returns the sentence for the status.
 func (c *controller) take(ctx context.Context, api clients, s step) string {
 	last := c.failures[s.text]

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client/startup"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -18,17 +19,25 @@ const (
 	drained   = metasrvpb.NodeDrain_NODE_DRAIN_DRAINED
 )
 
+const inQuarantine = "no datanode is removed during a quarantine; see: metactl quarantine show"
+
 func label(n *metasrvpb.Node, key string) string { return n.GetInfo().GetLabels()[key] }
 
 func isLive(n *metasrvpb.Node) bool { return n.State == metasrvpb.NodeState_NODE_STATE_LIVE }
+
+func isDown(n *metasrvpb.Node) bool { return n.State == metasrvpb.NodeState_NODE_STATE_DOWN }
+
+// isFaulty reports whether n may be unable to delete the replicas that have moved away.
+func isFaulty(n *metasrvpb.Node) bool { return isDown(n) || n.Problem != "" }
 
 func isAnonymous(n *metasrvpb.Node) bool {
 	return label(n, metasrv.NodeNameLabel) == "" && label(n, ordinalLabel) == ""
 }
 
-// hasFixedID reports whether n has chosen its id. The kit registers a name for such a node too.
-func hasFixedID(n *metasrvpb.Node) bool {
-	return label(n, metasrv.NodeNameLabel) == "" || n.Peer.Id < metasrv.FirstAssignedNodeID
+// keepsVolume reports whether n must never be removed. Reports don't show the data of a group, and
+// a fixed id can't return once it is removed.
+func keepsVolume(n *metasrvpb.Node) bool {
+	return n.GetInfo().GetGroup() != "" || label(n, startup.AutoIDLabel) != "true"
 }
 
 // isInUse reports whether n has replicas or may get some.
@@ -39,7 +48,7 @@ func leftovers(n *metasrvpb.Node) string {
 	switch {
 	case n.GetStat().GetRollbacks() > 0:
 		return "rollback folders"
-	case n.Replicas > 0, isLive(n) && (n.ReportedReplicas > 0 || n.GetStat().GetUnlistedReplicas() > 0):
+	case n.Replicas > 0, isLive(n) && !isFaulty(n) && (n.ReportedReplicas > 0 || n.GetStat().GetUnlistedReplicas() > 0):
 		return "replicas"
 	}
 	return ""
@@ -55,9 +64,9 @@ func (o *snapshot) shrinkDatanodes() step {
 	case p.isRetired(), len(p.nodes) == 0 && p.isUnused():
 		return s.scale(p.ordinal)
 	case o.cluster.quarantined:
-		return wait("no datanode is removed during a quarantine; see: metactl quarantine show")
+		return wait(inQuarantine)
 	case len(p.nodes) == 1:
-		return o.vacate(p, p.nodes[0])
+		return o.removeLast(p, p.nodes[0])
 	case len(p.nodes) > 1:
 		ids, _ := p.ids()
 		return wait(fmt.Sprintf("the nodes %v all have the labels of pod %s; remove the outdated ones with: metactl node remove ID", ids, p.name))
@@ -67,29 +76,40 @@ func (o *snapshot) shrinkDatanodes() step {
 	return wait(o.whyUnknown(s, p))
 }
 
-// vacate returns the next step to take away the last pod p, whose node is n.
+// removeLast returns the next step to take away the last pod p, whose node is n.
+func (o *snapshot) removeLast(p *slot, n *metasrvpb.Node) step {
+	switch next := o.vacate(p, n); {
+	case next.text != "":
+		return next
+	case n.GetInfo().GetGroup() != "" && !isDown(n) && !p.verdict.GetOk():
+		return wait(fmt.Sprintf("the group %s may need %s; see: metactl group list", n.Info.Group, describeNode(p, n)))
+	case keepsVolume(n), isFaulty(n), p.claim == nil:
+		return o.datanodes.scale(p.ordinal)
+	}
+	return p.retire()
+}
+
+// vacate returns the next step to move all data off n, or nothing once that is done.
 func (o *snapshot) vacate(p *slot, n *metasrvpb.Node) step {
-	s, node := o.datanodes, describeNode(p, n)
+	node := describeNode(p, n)
+	stuck := slices.IndexFunc(o.cluster.procedures, func(r *metasrvpb.Procedure) bool {
+		return r.Kind == metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE && r.NodeId == n.Peer.Id && r.ExpectedEndMs == 0 && r.WaitingFor != ""
+	})
 	switch {
+	case o.cluster.quarantined:
+		return wait(inQuarantine)
 	case n.Drain == undrained:
-		return s.drain(p, n)
-	case n.Drain == draining && o.cluster.drainWaitsFor != "":
-		return wait(fmt.Sprintf("the drain of %s waits for %s; see: metactl status", node, o.cluster.drainWaitsFor))
+		return o.yieldOnFailure(o.datanodes.drain(p, n))
+	case stuck >= 0:
+		return wait(fmt.Sprintf("the drain of %s waits for %s; see: metactl status", node, o.cluster.procedures[stuck].WaitingFor))
 	case n.Drain == draining:
 		return wait(node + " is being drained; see: metactl procedure list")
 	case leftovers(n) != "":
 		return wait(fmt.Sprintf("%s is drained, but still has %s; see: metactl node get %d", node, leftovers(n), n.Peer.Id))
-	case n.State == metasrvpb.NodeState_NODE_STATE_DOWN:
-		return s.scale(p.ordinal) // nobody knows what its volume has, so the volume stays
-	case !isLive(n) || n.Stat == nil:
+	case !isDown(n) && (!isLive(n) || n.Stat == nil):
 		return wait(node + " has not reported what its volume has")
-	case n.GetInfo().GetGroup() != "" && !p.verdict.GetOk():
-		return wait(fmt.Sprintf("the group %s may need %s; see: metactl group list", n.Info.Group, node))
-	case n.GetInfo().GetGroup() != "", hasFixedID(n), p.claim == nil:
-		// Reports don't show the data of a group, and a fixed id can't return once it is removed.
-		return s.scale(p.ordinal)
 	}
-	return p.retire()
+	return step{}
 }
 
 func describeNode(p *slot, n *metasrvpb.Node) string {
@@ -104,7 +124,7 @@ func (s *set) drain(p *slot, n *metasrvpb.Node) step {
 			return err
 		}
 		_, err := api.metasrv.StartProcedure(ctx, &metasrvpb.StartProcedureRequest{
-			Reason:    program + " removes pod " + p.name,
+			Reason:    program + " removes or replaces pod " + p.name,
 			Procedure: &metasrvpb.StartProcedureRequest_DrainNode{DrainNode: &metasrvpb.DrainNode{NodeId: n.Peer.Id}},
 		})
 		return err
@@ -121,7 +141,7 @@ func (o *snapshot) undrain() (next step) {
 			continue
 		}
 		switch p, n := s.findNode(id); {
-		case p != nil && p.ordinal >= s.target():
+		case p != nil && (p.ordinal >= s.target() || p.isReplaced() || id == o.cluster.replacing()):
 		case p == nil || n.Drain == undrained:
 			return annotate("forgetting the drain of node "+suffix, statefulSets, s, changes{key: nil})
 		case n.Drain == draining || isLive(n):
@@ -133,7 +153,7 @@ func (o *snapshot) undrain() (next step) {
 	return next
 }
 
-// cleanUpNodes removes the nodes of retired claims, and then the claims. It keeps a claim whose
+// cleanUpNodes removes the nodes of marked claims, and then the claims. It keeps a claim whose
 // node may have data again, as after an undrain or a restore.
 func (o *snapshot) cleanUpNodes() (next step) {
 	mayHaveData := func(n *metasrvpb.Node) bool {
@@ -141,14 +161,14 @@ func (o *snapshot) cleanUpNodes() (next step) {
 	}
 	for _, p := range o.datanodes.slots {
 		switch {
-		case !p.isRetired():
+		case !p.losesClaim():
 		case slices.ContainsFunc(p.nodes, mayHaveData):
-			return annotate("keeping the claim "+p.claim.Name+", because its node may have data", claims, p.claim, changes{retiredKey: nil})
-		case p.ordinal < o.datanodes.replicas():
-		case len(p.nodes) == 0 || p.pod != nil:
+			return annotate("keeping the claim "+p.claim.Name+", because its node may have data", claims, p.claim, changes{retiredKey: nil, replacedKey: nil})
+		case p.isRetired() && p.ordinal < o.datanodes.replicas():
+		case len(p.nodes) == 0 || p.isRetired() && p.pod != nil:
 			next = firstOf(next, o.deleteClaim(p))
 		default:
-			next = firstOf(next, removeNode(p, p.nodes[0]))
+			next = firstOf(next, o.yieldOnFailure(removeNode(p, p.nodes[0])))
 		}
 	}
 	return next
@@ -159,7 +179,7 @@ func removeNode(p *slot, n *metasrvpb.Node) step {
 		return wait(describeNode(p, n) + " is being removed; see: metactl procedure list")
 	}
 	return call("removing "+describeNode(p, n), metasrvClient.StartProcedure, &metasrvpb.StartProcedureRequest{
-		Reason:    program + " has removed pod " + p.name,
+		Reason:    program + " deletes the volume of pod " + p.name,
 		Procedure: &metasrvpb.StartProcedureRequest_RemoveNode{RemoveNode: &metasrvpb.RemoveNode{NodeId: n.Peer.Id}},
 	})
 }

@@ -33,6 +33,8 @@ type fakeKubernetes struct {
 	// claims is keyed by the name of the pod.
 	claims  map[string]*corev1.PersistentVolumeClaim
 	secrets map[string]*corev1.Secret
+	// staleClaims lets the StatefulSet controller create a pod for a claim that is being deleted.
+	staleClaims bool
 	// writesLeft is the number of writes until the controller is killed. Negative: no limit.
 	writesLeft int
 	// beforeLoss is called when the controller takes a pod or its claim away.
@@ -87,7 +89,10 @@ func (k *fakeKubernetes) reconcile(run func(set string, ordinal int, pod *corev1
 		for i := range maxPods {
 			name := podName(set, i)
 			switch pod, claim := k.pods[name], k.claims[name]; {
-			case pod == nil && claim != nil && claim.DeletionTimestamp != nil:
+			case pod == nil && claim != nil && claim.DeletionTimestamp != nil: // a pod protects its claim
+				if k.staleClaims && i < k.replicas(set) {
+					k.createPod(s, name)
+				}
 				delete(k.claims, name)
 			case pod == nil && i < k.replicas(set):
 				k.createPod(s, name)
@@ -96,6 +101,8 @@ func (k *fakeKubernetes) reconcile(run func(set string, ordinal int, pod *corev1
 				delete(k.pods, name)
 			case i >= k.replicas(set):
 				k.terminate(pod)
+			case claim == nil:
+				pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodScheduled, Status: corev1.ConditionFalse}}
 			default:
 				run(set, i, pod)
 			}

@@ -36,9 +36,9 @@ type fakeMetasrv struct {
 	pause      *metasrvpb.SchedulerPause
 	decisions  []*metasrvpb.Decision
 	procedures []*metasrvpb.Procedure
-	// stopReasons refuse each stop of a node, and acceptErr each acceptance.
-	stopReasons []string
-	acceptErr   error
+	// stopReasons refuse each stop of a node, acceptErr each acceptance, and removeErr each removal.
+	stopReasons          []string
+	acceptErr, removeErr error
 	// scanned counts the replicas that checks have visited.
 	scanned int
 }
@@ -147,6 +147,9 @@ func (m *fakeMetasrv) apply(request, reply proto.Message) error {
 		n := m.node(max(r.GetDrainNode().GetNodeId(), remove.GetNodeId()))
 		if remove != nil && (remove.Force || remove.AcceptDataLoss || n.Replicas > 0) {
 			m.t.Fatalf("may lose data: %v", r)
+		}
+		if remove != nil && m.removeErr != nil {
+			return m.removeErr
 		}
 		n.Drain, m.removing[n.Peer.Id] = draining, remove != nil
 	case *metasrvpb.UndrainNodeRequest:

@@ -21,7 +21,7 @@ import (
 const leaderTimeout = 4 * time.Second
 
 func (c *controller) observeKubernetes(ctx context.Context) (*snapshot, error) {
-	o := &snapshot{cfg: c.cfg, now: c.now(), members: &set{key: membersKey, wanted: c.cfg.members}}
+	o := &snapshot{cfg: c.cfg, now: c.now(), failures: c.failures, members: &set{key: membersKey, wanted: c.cfg.members}}
 	if err := c.kube.get(ctx, configMaps, c.cfg.name+"-status", &o.status); err != nil {
 		return nil, err
 	}
@@ -96,7 +96,7 @@ func (o *snapshot) observeMetasrv(ctx context.Context, api metasrvClient) error 
 		}
 	}
 	o.attach(c)
-	return o.readDrain(ctx, api)
+	return nil
 }
 
 // listMembersAtLeader asks the metasrv leader, because a follower doesn't know who is silent.
@@ -118,44 +118,49 @@ func listMembersAtLeader(ctx context.Context, api metasrvClient) (*metasrvpb.Lis
 // attach assigns the members and nodes of c to their slots.
 func (o *snapshot) attach(c *cluster) {
 	o.cluster, o.unavailable = c, ""
+	if s := o.datanodes; s != nil && s.wanted < o.cfg.maxDatanodes && c.replacing() != 0 {
+		s.wanted, s.extra = s.wanted+1, 1
+	}
 	for _, m := range c.members {
-		host, _, _ := strings.Cut(m.RaftAddr, ":")
-		name, _, _ := strings.Cut(host, ".")
-		if p := o.members.ensureSlot(name); p != nil {
+		if p := o.members.ensureSlot(shortHost(m.RaftAddr)); p != nil {
 			p.members = append(p.members, m)
 		}
 	}
 	for _, n := range c.nodes {
 		name := cmp.Or(label(n, metasrv.NodeNameLabel), o.datanodes.Name+"-"+label(n, ordinalLabel))
+		if isAnonymous(n) {
+			name = shortHost(n.Peer.Addr)
+		}
 		if p := o.datanodes.ensureSlot(name); p != nil {
 			p.nodes = append(p.nodes, n)
 		}
 	}
 }
 
+// shortHost returns the first label of the host in addr. In a pod's DNS name, it is the pod's name.
+func shortHost(addr string) string {
+	host, _, _ := strings.Cut(addr, ":")
+	name, _, _ := strings.Cut(host, ".")
+	return name
+}
+
 func (c *cluster) readNodes(ctx context.Context, api metasrvClient, s *set) error {
 	list, err := api.ListNodes(ctx, &metasrvpb.ListNodesRequest{Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE})
 	c.nodes = list.GetNodes()
-	if err != nil || s.replicas() <= s.wanted && !slices.ContainsFunc(s.slots, (*slot).isRetired) {
+	if err != nil || s.replicas() <= s.wanted && c.replacing() == 0 && !slices.ContainsFunc(s.slots, (*slot).losesClaim) {
 		return err
+	}
+	for _, n := range c.nodes {
+		if n.Drain == draining {
+			list, err := api.ListProcedures(ctx, &metasrvpb.ListProceduresRequest{NodeId: n.Peer.Id})
+			if err != nil {
+				return err
+			}
+			c.procedures = append(c.procedures, list.Procedures...)
+		}
 	}
 	status, err := api.Status(ctx, &metasrvpb.StatusRequest{})
 	c.quarantined = status.GetQuarantined()
-	return err
-}
-
-// readDrain finds out why the drain of the last datanode has no expected end.
-func (o *snapshot) readDrain(ctx context.Context, api metasrvClient) error {
-	p := o.datanodes.leaving()
-	if p == nil || len(p.nodes) != 1 {
-		return nil
-	}
-	list, err := api.ListProcedures(ctx, &metasrvpb.ListProceduresRequest{NodeId: p.nodes[0].Peer.Id})
-	for _, procedure := range list.GetProcedures() {
-		if procedure.Kind == metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE && procedure.ExpectedEndMs == 0 {
-			o.cluster.drainWaitsFor = procedure.WaitingFor
-		}
-	}
 	return err
 }
 

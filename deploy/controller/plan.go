@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -18,7 +17,7 @@ func (o *snapshot) plan(s *set) step {
 	if !s.isObserved() {
 		return wait("Kubernetes has not seen the last change of the StatefulSet yet")
 	}
-	offline := firstOf(o.replaceBroken(s), o.grow(s))
+	offline := firstOf(o.replaceBroken(s), o.grow(s), o.recreateClaimless(s))
 	switch {
 	case o.cluster == nil:
 		return firstOf(offline, s.dropUnused(), o.awaitMetasrv(s))
@@ -51,7 +50,7 @@ func (o *snapshot) grow(s *set) step {
 
 // leaving returns the last slot if s is too large, and nil otherwise.
 func (s *set) leaving() *slot {
-	if s == nil || s.replicas() <= s.target() {
+	if s.replicas() <= s.target() {
 		return nil
 	}
 	return s.slots[s.replicas()-1]
@@ -70,17 +69,29 @@ func (s *set) dropUnused() step {
 	return step{}
 }
 
-// deleteClaim deletes a retired claim whose member or node is removed.
+// deleteClaim deletes a marked claim whose member or node is removed. Kubernetes keeps a deleted
+// claim while a pod uses it. That pod goes second, or its successor would get the same claim.
 func (o *snapshot) deleteClaim(p *slot) step {
 	switch {
-	case p.pod != nil:
+	case p.pod != nil && (p.isRetired() || !p.exists()):
 		return wait(o.describeStop(p))
-	case p.claim.DeletionTimestamp != nil:
-		return wait("the claim " + p.claim.Name + " is being deleted")
+	case p.claim.DeletionTimestamp == nil:
+		return remove("deleting the claim "+p.claim.Name, claims, p.claim)
+	case p.exists():
+		return remove("deleting pod "+p.name+", which holds its deleted claim", pods, p.pod)
 	}
-	return step{text: "deleting the claim " + p.claim.Name, do: func(ctx context.Context, api clients) error {
-		return api.kube.delete(ctx, claims, p.claim)
-	}}
+	return wait("the claim " + p.claim.Name + " is being deleted")
+}
+
+// recreateClaimless deletes a pod that was created while its claim was being deleted. The
+// StatefulSet then creates both.
+func (o *snapshot) recreateClaimless(s *set) step {
+	for _, p := range s.active() {
+		if p.claim == nil && p.exists() && p.fault() == corev1.PodReasonUnschedulable && o.sinceTransition(p) >= unreadyGrace {
+			return remove("deleting pod "+p.name+", which has no claim", pods, p.pod)
+		}
+	}
+	return step{}
 }
 
 func (o *snapshot) awaitPods(s *set) step {

@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client/startup"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -25,10 +25,11 @@ func TestPlanForDrainedDatanode(t *testing.T) {
 		"rollback folder":   {func(_ *world, n node) { n.Stat.Rollbacks = 1 }, "still has rollback folders"},
 		"kept replica":      {func(_ *world, n node) { n.ReportedReplicas = 1 }, "still has replicas"},
 		"unlisted replica":  {func(_ *world, n node) { n.Stat.UnlistedReplicas = 1 }, "still has replicas"},
+		"broken disk":       {func(_ *world, n node) { n.Problem, n.ReportedReplicas = "its disk hangs", 1 }, keepsClaim},
 		"no report":         {func(_ *world, n node) { n.Stat = nil }, "has not reported"},
 		"down":              {func(_ *world, n node) { n.State = down }, keepsClaim},
-		"no name":           {func(_ *world, n node) { delete(n.Info.Labels, metasrv.NodeNameLabel) }, keepsClaim},
-		"fixed id and name": {func(_ *world, n node) { n.Peer.Id = 3 }, keepsClaim},
+		"no name":           {func(_ *world, n node) { n.Info.Labels = map[string]string{ordinalLabel: "2"} }, keepsClaim},
+		"fixed id and name": {func(_ *world, n node) { delete(n.Info.Labels, startup.AutoIDLabel) }, keepsClaim},
 		"group":             {func(_ *world, n node) { n.Info.Group = "g" }, keepsClaim},
 		"needed by a group": {func(w *world, n node) { n.Info.Group, w.stopReasons = "g", []string{"no writer"} }, "the group g may need"},
 		"no labels":         {func(_ *world, n node) { n.Info.Labels = nil }, "no node has the label name=x-datanodes-2"},
@@ -157,7 +158,7 @@ func TestPlanForAdvice(t *testing.T) {
 	}{
 		"add":                {kindAdd, func(*world, decision) {}, done, 4},
 		"remove":             {kindRemove, func(*world, decision) {}, done, 2},
-		"replace":            {metasrvpb.DecisionKind_DECISION_KIND_REPLACE_NODE, func(*world, decision) {}, rejected, 3},
+		"replace":            {kindReplace, func(*world, decision) {}, done, 3},
 		"another first size": {kindAdd, func(w *world, _ decision) { w.cfg.datanodes = 6 }, done, 4},
 		"for another size":   {kindAdd, func(_ *world, d decision) { d.Datanodes = 5 }, rejected, 3},
 		"at the maximum":     {kindAdd, func(w *world, _ decision) { w.cfg.maxDatanodes = 3 }, rejected, 3},

@@ -109,5 +109,5 @@ func (o *snapshot) whyUnknown(s *set, p *slot) string {
 	if s == o.members {
 		return fmt.Sprintf("pod %s is not a member; see: metactl member list", p.name)
 	}
-	return fmt.Sprintf("no node has the label name=%s or ordinal=%d; see: metactl node list", p.name, p.ordinal)
+	return fmt.Sprintf("no node has the label name=%s or ordinal=%d, or advertises the pod's DNS name; see: metactl node list", p.name, p.ordinal)
 }

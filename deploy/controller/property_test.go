@@ -15,6 +15,7 @@ func TestControllerConvergesSafely(t *testing.T) {
 	property.Check(t, func(t *rapid.T) {
 		w := newWorld(t)
 		w.fixedIDs = rapid.Bool().Draw(t, "fixed ids")
+		w.staleClaims = rapid.Bool().Draw(t, "stale claims")
 		w.settle()
 		for range 30 {
 			disturb(t, w)
@@ -42,7 +43,7 @@ func TestControllerConvergesSafely(t *testing.T) {
 func disturb(t *rapid.T, w *world) {
 	set := rapid.SampledFrom([]string{memberSet, datanodeSet}).Draw(t, "set")
 	n := rapid.IntRange(0, 5).Draw(t, "number")
-	kinds := []string{"members", "datanodes", "repair", "upgrade", "crash", "no capacity", "kubectl scale", "autoscale", "advice", "two controllers"}
+	kinds := []string{"members", "datanodes", "repair", "upgrade", "replace", "crash", "no capacity", "kubectl scale", "autoscale", "advice", "two controllers"}
 	switch rapid.SampledFrom(kinds).Draw(t, "event") {
 	case "members":
 		w.cfg.members = n | 1
@@ -64,6 +65,14 @@ func disturb(t *rapid.T, w *world) {
 	case "advice":
 		if w.cfg.followsAdvice() && w.policy.GetMode() == modeAuto && len(w.decisionsIn(proposed, admitted, running)) == 0 {
 			w.propose([]metasrvpb.DecisionKind{kindAdd, kindRemove}[n%2])
+		}
+	case "replace":
+		w.autoscale()
+		if node := w.nodes[podName(datanodeSet, n)]; node != nil && len(w.decisionsIn(proposed, admitted, running)) == 0 {
+			w.run(2)
+			if w.policy.GetMode() == modeAuto {
+				w.propose(kindReplace).FromNodeId = node.Peer.Id
+			}
 		}
 	case "two controllers":
 		slow := w.controller()

@@ -15,7 +15,6 @@ import (
 	"google.golang.org/grpc"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/datanode/replicated"
 	"github.com/metasrv/metasrv/client/frontend"
@@ -26,21 +25,13 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// podNames gives local processes the raft addresses and labels that they would have in pods.
+// podNames gives local processes the raft addresses that they would have in pods.
 type podNames struct{ metasrvpb.ClusterClient }
 
 func (p podNames) ListMembers(ctx context.Context, r *metasrvpb.ListMembersRequest, _ ...grpc.CallOption) (*metasrvpb.ListMembersResponse, error) {
 	list, err := p.ClusterClient.ListMembers(ctx, r)
 	for _, m := range list.GetMembers() {
 		m.RaftAddr = m.Id + ".x-members.ns.svc:3003"
-	}
-	return list, err
-}
-
-func (p podNames) ListNodes(ctx context.Context, r *metasrvpb.ListNodesRequest, _ ...grpc.CallOption) (*metasrvpb.ListNodesResponse, error) {
-	list, err := p.ClusterClient.ListNodes(ctx, r)
-	for _, n := range list.GetNodes() {
-		n.Info.Labels = map[string]string{metasrv.NodeNameLabel: podName(datanodeSet, int(n.Peer.Id-metasrv.FirstAssignedNodeID))}
 	}
 	return list, err
 }
@@ -52,39 +43,108 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// localKubelet returns the endpoints of three members, and a function that runs k's pods as
-// processes.
-func localKubelet(t *testing.T, k *fakeKubernetes) (endpoints []string, sync func()) {
+// realCluster runs the pods of a fakeKubernetes as processes. Each claim is a folder.
+type realCluster struct {
+	*fakeKubernetes
+	t                      *testing.T
+	bin, dir               string
+	endpoints, raft, nodes []string
+	processes              map[string]*proc.Process
+	// advisor, if set, stands in for the scheduler, which takes an hour to advise a replacement.
+	advisor *fakeMetasrv
+}
+
+func newRealCluster(t *testing.T) *realCluster {
 	bin, err := suite.Programs("metasrv", "kv")
 	must(t, err)
-	addrs, err := ports.ReserveAddrs(9)
+	addrs, err := ports.ReserveAddrs(6 + maxPods)
 	must(t, err)
-	endpoints, raft, nodes := addrs[:3], addrs[3:6], addrs[6:]
-	dir, processes := t.TempDir(), map[string]*proc.Process{}
-	start := func(set string, i int, pod *corev1.Pod) {
-		if processes[pod.Name] != nil {
-			return
-		}
-		id, data := fmt.Sprint(metasrv.FirstAssignedNodeID+i), filepath.Join(dir, pod.Name)
-		cmd := exec.Command(filepath.Join(bin, "kv"), "-id", id, "-addr", nodes[i], "-dir", data, "-metasrv", endpoints[0], "serve")
-		if set == memberSet {
-			cmd = exec.Command(filepath.Join(bin, "metasrv"), "server", "--member-id", pod.Name, "--data-dir", data,
-				"--grpc-addr", endpoints[i], "--raft-addr", raft[i], "--http-addr", "127.0.0.1:0",
-				"--initial-cluster-state", "new", "--initial-cluster", fmt.Sprintf("x-0=%s,x-1=%s,x-2=%s", raft[0], raft[1], raft[2]))
-		}
-		processes[pod.Name], err = proc.Start(cmd, proc.Config{Dir: dir, Name: pod.Name})
-		must(t, err)
-		t.Cleanup(processes[pod.Name].Kill)
-		k.setRunning(pod, true)
+	k := &realCluster{
+		fakeKubernetes: newFakeKubernetes(), t: t, bin: bin, dir: t.TempDir(),
+		endpoints: addrs[:3], raft: addrs[3:6], nodes: addrs[6:], processes: map[string]*proc.Process{},
 	}
-	return endpoints, func() {
-		k.reconcile(start)
-		for name, process := range processes {
-			if k.pods[name] == nil {
-				process.Stop() // a removed member has exited already
-				delete(processes, name)
-			}
+	k.scale(memberSet, 3)
+	k.sync()
+	return k
+}
+
+func (k *realCluster) start(set string, i int, pod *corev1.Pod) {
+	if k.processes[pod.Name] != nil {
+		return
+	}
+	data := filepath.Join(k.dir, string(k.claims[pod.Name].UID))
+	cmd := exec.Command(filepath.Join(k.bin, "kv"), "-id", "auto", "-name", pod.Name, "-addr", k.nodes[i], "-dir", data, "-metasrv", k.endpoints[0], "serve")
+	if set == memberSet {
+		cmd = exec.Command(filepath.Join(k.bin, "metasrv"), "server", "--member-id", pod.Name, "--data-dir", data,
+			"--grpc-addr", k.endpoints[i], "--raft-addr", k.raft[i], "--http-addr", "127.0.0.1:0",
+			"--initial-cluster-state", "new", "--initial-cluster", fmt.Sprintf("x-0=%s,x-1=%s,x-2=%s", k.raft[0], k.raft[1], k.raft[2]))
+	}
+	process, err := proc.Start(cmd, proc.Config{Dir: k.dir, Name: pod.Name})
+	must(k.t, err)
+	k.t.Cleanup(process.Kill)
+	k.processes[pod.Name] = process
+	k.setRunning(pod, true)
+}
+
+func (k *realCluster) sync() {
+	k.reconcile(k.start)
+	for name, process := range k.processes {
+		if k.pods[name] == nil {
+			process.Stop() // a removed member or node has exited already
+			delete(k.processes, name)
 		}
+	}
+}
+
+func (k *realCluster) controller(flags string) *controller {
+	cfg, err := parseFlags(strings.Fields(requiredFlags+flags), io.Discard)
+	must(k.t, err)
+	cfg.endpoints = k.endpoints
+	c := &controller{cfg: cfg, kube: k, now: func() time.Time { return k.now }, log: slog.New(slog.NewTextHandler(k.t.Output(), nil))}
+	c.failures = map[string]failure{}
+	c.dial = func(ctx context.Context) (metasrvClient, error) {
+		api, err := dialer{cfg: cfg}.dial(ctx)
+		api.ClusterClient = podNames{api.ClusterClient}
+		if k.advisor != nil {
+			api.SchedulerClient = metasrvpb.NewSchedulerClient(k.advisor)
+		}
+		return api, err
+	}
+	return c
+}
+
+// runUntil runs a controller until the status of the datanodes contains status.
+func (k *realCluster) runUntil(flags, status string) {
+	c := k.controller(flags)
+	testwait.Poller{Timeout: 3 * time.Minute, Interval: 50 * time.Millisecond}.Until(k.t, flags, func() bool {
+		k.sync()
+		settled, err := c.round(k.t.Context())
+		must(k.t, err)
+		return settled == (status == statusReady) && strings.Contains(k.status.Data[datanodesKey], status)
+	})
+}
+
+func (k *realCluster) observe() *snapshot {
+	c := k.controller("--datanodes 1")
+	api, err := c.dial(k.t.Context())
+	must(k.t, err)
+	defer api.Close()
+	o, err := c.observeKubernetes(k.t.Context())
+	must(k.t, err)
+	must(k.t, o.observeMetasrv(k.t.Context(), api))
+	return o
+}
+
+// replaceFirstDatanode follows advice to replace the datanode of the first pod.
+func (k *realCluster) replaceFirstDatanode(flags string) {
+	old := k.observe().datanodes.slots[0]
+	d := &metasrvpb.Decision{DecisionId: 1, Kind: kindReplace, State: admitted, FromNodeId: old.nodes[0].Peer.Id}
+	k.advisor = installed(k.t).fakeMetasrv
+	k.advisor.decisions = []*metasrvpb.Decision{d}
+	k.runUntil(flags, statusReady)
+	k.advisor = nil
+	if p := k.observe().datanodes.slots[0]; d.State != done || p.claim.UID == old.claim.UID || p.nodes[0].Peer.Id == d.FromNodeId {
+		k.t.Fatalf("the decision is %v; the pod has the claim %s and the nodes %v", d.State, p.claim.UID, p.nodes)
 	}
 }
 
@@ -101,32 +161,12 @@ func awaitSilentMember(t *testing.T, endpoint string) {
 
 func TestControllerWithRealCluster(t *testing.T) {
 	suite.E2E(t)
-	k := newFakeKubernetes()
-	endpoints, sync := localKubelet(t, k)
-	k.scale(memberSet, 3)
-	sync()
-	runUntil := func(flags, status string) {
-		cfg, err := parseFlags(strings.Fields(requiredFlags+flags), io.Discard)
-		must(t, err)
-		cfg.endpoints = endpoints
-		c := &controller{cfg: cfg, kube: k, now: func() time.Time { return k.now }, log: slog.New(slog.NewTextHandler(t.Output(), nil))}
-		c.failures = map[string]failure{}
-		c.dial = func(ctx context.Context) (metasrvClient, error) {
-			api, err := dialer{cfg: cfg}.dial(ctx)
-			api.ClusterClient = podNames{api.ClusterClient}
-			return api, err
-		}
-		testwait.Poller{Timeout: 3 * time.Minute, Interval: 50 * time.Millisecond}.Until(t, flags, func() bool {
-			sync()
-			settled, err := c.round(t.Context())
-			must(t, err)
-			return settled == (status == statusReady) && strings.Contains(k.status.Data[datanodesKey], status)
-		})
-	}
-	settle := func(flags string) { runUntil(flags, statusReady) }
+	k := newRealCluster(t)
+	endpoints := k.endpoints
+	settle := func(flags string) { k.runUntil(flags, statusReady) }
 	settle("--datanodes 3 --min-datanodes 2 --max-datanodes 4 --state-quota 512Mi --drop-retention 168h --min-in-sync-replicas 2")
 	k.terminate(k.pods["x-2"])
-	sync()
+	k.sync()
 	awaitSilentMember(t, endpoints[0])
 	awaitSilentMember(t, endpoints[1]) // one of the two is a follower
 	settle("--datanodes 3 --min-in-sync-replicas 1")
@@ -143,16 +183,11 @@ func TestControllerWithRealCluster(t *testing.T) {
 	k.sets[memberSet].Status.UpdateRevision, k.sets[datanodeSet].Status.UpdateRevision = "v2", "v2"
 	settle("--datanodes 3")
 	settle("--datanodes 2 --members 1")
-	runUntil("--datanodes 1 --members 1", "can't be moved")
+	k.runUntil("--datanodes 1 --members 1", "can't be moved")
 	settle("--datanodes 2 --members 1")
+	k.replaceFirstDatanode("--datanodes 2 --members 1 --min-datanodes 2 --max-datanodes 3")
 
-	api, err := dialer{cfg: config{endpoints: endpoints}}.dial(ctx)
-	must(t, err)
-	defer api.Close()
-	o, err := (&controller{cfg: config{name: memberSet, hasDatanodes: true}, kube: k, now: time.Now}).observeKubernetes(ctx)
-	must(t, err)
-	must(t, o.observeMetasrv(ctx, api))
-	c := o.cluster
+	c := k.observe().cluster
 	if len(c.members) != 1 || len(c.nodes) != 2 || len(k.claims) != 3 {
 		t.Errorf("%d members, %d nodes and %d claims are left", len(c.members), len(c.nodes), len(k.claims))
 	}

@@ -114,3 +114,20 @@ func TestWrongProbeDoesNotBlockScaleIn(t *testing.T) {
 	w.settle()
 	w.wantSize(memberSet, 1)
 }
+
+// The programs of release 04c172bf can't register a name or an ordinal.
+func TestRolloutOfDatanodesWithoutLabels(t *testing.T) {
+	w := installed(t)
+	for _, n := range w.nodes {
+		n.Info.Labels, n.Peer.Addr = nil, "10.0.0.1:4001"
+	}
+	w.upgrade(datanodeSet, "v2")
+	w.run(5)
+	w.wantLosses()
+	w.wantStatus(datanodesKey, "no node has the label")
+	for name, n := range w.nodes {
+		n.Peer.Addr = name + ".x-datanodes.ns.svc:4001"
+	}
+	w.settle()
+	w.wantSize(datanodeSet, 3)
+}

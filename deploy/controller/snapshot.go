@@ -19,6 +19,7 @@ const (
 	advisedKey     = "metasrv.io/advised-replicas"
 	drainKeyPrefix = "metasrv.io/drained-node-"
 	retiredKey     = "metasrv.io/retired"
+	replacedKey    = "metasrv.io/replaced"
 	heldKey        = "metasrv.io/held"
 	heldBecauseKey = "metasrv.io/held-because"
 )
@@ -35,9 +36,10 @@ const ordinalLabel = "ordinal"
 
 // snapshot is what one round has observed. Plans are pure functions of it.
 type snapshot struct {
-	cfg    config
-	now    time.Time
-	status corev1.ConfigMap
+	cfg      config
+	now      time.Time
+	status   corev1.ConfigMap
+	failures map[string]failure
 	// datanodes is nil if the release has none.
 	members, datanodes *set
 	// clusterID is the id of the cluster whose leader has responded, or "".
@@ -64,17 +66,18 @@ type cluster struct {
 	capacity           *metasrvpb.PolicyStatus
 	// advice has the open capacity decisions, the oldest first.
 	advice []*metasrvpb.Decision
-	// quarantined and drainWaitsFor are read only during a scale-in of datanodes.
-	quarantined   bool
-	drainWaitsFor string
+	// quarantined and procedures are read only while a datanode is removed or replaced.
+	quarantined bool
+	procedures  []*metasrvpb.Procedure
 }
 
 // set is a StatefulSet with its pods and claims.
 type set struct {
 	appsv1.StatefulSet
 	// key is membersKey or datanodesKey.
-	key    string
-	wanted int
+	key string
+	// wanted includes extra, which is 1 while a further pod stands in for a replaced datanode.
+	wanted, extra int
 	// slots is indexed by ordinal. It covers the replicas, and each pod and claim beyond them.
 	slots []*slot
 }
@@ -156,6 +159,11 @@ func (s *set) findNode(id uint64) (*slot, *metasrvpb.Node) {
 }
 
 func (p *slot) isRetired() bool { return p.claim != nil && p.claim.Annotations[retiredKey] != "" }
+
+func (p *slot) isReplaced() bool { return p.claim != nil && p.claim.Annotations[replacedKey] != "" }
+
+// losesClaim reports whether the claim is marked for deletion.
+func (p *slot) losesClaim() bool { return p.isRetired() || p.isReplaced() }
 
 func (p *slot) isRegistered() bool { return len(p.members)+len(p.nodes) > 0 }
 

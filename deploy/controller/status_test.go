@@ -46,6 +46,7 @@ func TestStatusOfStuckDrain(t *testing.T) {
 	w := installed(t)
 	w.cfg.datanodes = 2
 	drain := &metasrvpb.Procedure{Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE, WaitingFor: "3 replicas, 1 under way", ExpectedEndMs: 1}
+	drain.NodeId = w.nodes[lastDatanode].Peer.Id
 	w.procedures = []*metasrvpb.Procedure{drain}
 	w.run(2)
 	w.wantStatus(datanodesKey, "is being drained; see: "+metactlInPod)

@@ -56,6 +56,10 @@ func change(text string, r resource, object metav1.Object, p patch) step {
 	return step{text: text, do: func(ctx context.Context, api clients) error { return api.kube.patch(ctx, r, object, p) }}
 }
 
+func remove(text string, r resource, object metav1.Object) step {
+	return step{text: text, do: func(ctx context.Context, api clients) error { return api.kube.delete(ctx, r, object) }}
+}
+
 func annotate(text string, r resource, object metav1.Object, annotations changes) step {
 	return change(text, r, object, patch{Metadata: metadataPatch{Annotations: annotations}})
 }

@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client/startup"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -33,6 +34,8 @@ type world struct {
 	// crashing and unschedulable have names of pods.
 	crashing, unschedulable map[string]bool
 	fixedIDs                bool
+	// damaged is a claim on which each pod crashes.
+	damaged types.UID
 	// joined has the claims with which a member or a node has joined.
 	joined map[types.UID]bool
 	// losses has each call of beforeLoss.
@@ -132,7 +135,7 @@ func (w *world) tick() {
 		registered := w.members[name] != nil || w.nodes[name] != nil
 		removed := !registered && w.joined[w.claims[name].UID] || set == datanodeSet && w.removing[uint64(ordinal+1)]
 		switch {
-		case w.crashing[name] || revision == badImage || removed:
+		case w.crashing[name] || revision == badImage || removed || w.claims[name].UID == w.damaged:
 			w.setCrashing(pod)
 		case !registered && !hadLeader && len(w.members) > 0:
 			w.setRunning(pod, false)
@@ -156,6 +159,7 @@ func (w *world) serve(set string, ordinal int) {
 			id = ordinal + 1
 		}
 		info := &metasrvpb.NodeInfo{Labels: map[string]string{metasrv.NodeNameLabel: name, ordinalLabel: strconv.Itoa(ordinal)}}
+		info.Labels[startup.AutoIDLabel] = strconv.FormatBool(!w.fixedIDs)
 		w.nodes[name] = &metasrvpb.Node{Peer: &metasrvpb.Peer{Id: uint64(id)}, Info: info, Stat: &metasrvpb.NodeStat{}}
 	}
 	w.nodes[name].State = live
@@ -170,9 +174,9 @@ func (w *world) checkLoss(how, pod string) {
 	case "scale in":
 		safe = member == nil && (node == nil || node.Drain != undrained && node.Replicas == 0)
 	case "delete " + string(claims):
-		safe = member == nil && node == nil && w.pods[pod] == nil
+		safe = member == nil && node == nil && (w.pods[pod] == nil || w.joined[w.claims[pod].UID])
 	case "delete " + string(pods):
-		safe = !w.isReady(pod)
+		safe = !w.isReady(pod) || member == nil && node == nil
 	case "evict":
 		set := w.pods[pod].Labels["set"]
 		safe = w.replicas(set) == 1 || w.now.Before(w.reserved[pod])
