@@ -33,13 +33,18 @@ func (o *snapshot) grow(s *set) step {
 	if s == o.members && o.clusterID == "" { // any volume may have a voter that the quorum needs
 		size = max(size, s.sizeOfVolumes())
 	}
+	inUse := 0
 	for _, p := range s.slots {
 		if p.claim != nil && !p.isRetired() && (len(p.members) > 0 || slices.ContainsFunc(p.nodes, isInUse)) {
-			size = max(size, p.ordinal+1)
+			inUse = p.ordinal + 1
 		}
 	}
+	size = max(size, inUse)
 	if i := slices.IndexFunc(s.slots, (*slot).isRetired); i >= 0 {
 		size = min(size, i)
+		if len(s.slots[i].members) > 0 { // its removal may need the votes of later pods
+			size = max(size, inUse)
+		}
 	}
 	size = max(size, s.lastSize())
 	if size <= s.replicas() {

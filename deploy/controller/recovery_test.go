@@ -110,3 +110,14 @@ func TestQuorumReturnsAfterLateJoin(t *testing.T) {
 	w.settle()
 	w.wantSize(memberSet, 1)
 }
+
+func TestVoterAboveRetiredClaimReturns(t *testing.T) {
+	w := installed(t)
+	w.cfg.members = 1
+	w.until(func() bool { return w.claims["x-1"].Annotations[retiredKey] != "" })
+	w.createPod(w.sets[memberSet], "x-3") // as after kubectl scale, up and down
+	w.serve(memberSet, 3)
+	w.tick()
+	w.settle()
+	w.wantSize(memberSet, 1)
+}
