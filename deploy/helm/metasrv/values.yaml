@@ -82,7 +82,7 @@ datanodes:
   autoscaling: {enabled: false, minReplicas: 3, maxReplicas: 9}
   antiAffinity: preferred
   minReadySeconds: 30
-  # A datanode needs 15 s to stop, plus 10 ms for each replica.
+  # A datanode needs up to 30 s to stop, plus 10 ms for each replica.
   terminationGracePeriodSeconds: 120
   storage: {size: 10Gi, className: ""}
   resources:

@@ -26,7 +26,10 @@ labels: {{ include "metasrv.selector" . }}
 {{- last . }},{{ $long }},{{ $long }}.svc,{{ $long }}.svc.{{ (first .).Values.clusterDomain }}
 {{- end }}
 
-{{/* The name of the members' headless Service. Each member has a name below it. */}}
+{{/*
+The name of the members' headless Service. Each member has a name below it. From the form of that
+name, metasrv knows that this chart runs it: see internal/memberid.
+*/}}
 {{- define "metasrv.memberDomain" -}}
 {{ include "metasrv.name" . }}-members.{{ .Release.Namespace }}.svc
 {{- end }}
