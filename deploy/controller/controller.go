@@ -35,14 +35,14 @@ type controller struct {
 	failures map[string]failure
 }
 
-// loop runs rounds until ctx ends. It sets ready when everything is as wanted for the first time.
+// loop runs rounds until ctx ends. ready is true while everything is as wanted.
 func (c *controller) loop(ctx context.Context, ready *atomic.Bool) {
 	for first := true; ctx.Err() == nil; first = false {
 		settled, err := c.round(ctx)
 		if err != nil {
 			c.log.Warn("the round failed", "error", err)
-		} else if settled {
-			ready.Store(true)
+		} else {
+			ready.Store(settled)
 		}
 		if first {
 			c.log.Info("first round done")

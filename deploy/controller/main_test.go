@@ -35,7 +35,9 @@ func TestControllerRefusesBadFlags(t *testing.T) {
 	}
 }
 
-func TestControllerStaysReady(t *testing.T) {
+// An upgrade that changes nothing keeps the controller's pod. helm --wait must then still fail for a
+// lost cluster.
+func TestControllerIsReadyOnlyWhileAllIsAsWanted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := installed(t)
 		w.cfg.interval = time.Hour
@@ -58,7 +60,7 @@ func TestControllerStaysReady(t *testing.T) {
 			return w.dial(ctx)
 		}
 		c.loop(ctx, &ready)
-		if [4]int(codes) != [4]int{503, 503, 200, 200} || strings.Count(log.String(), "first round done") != 1 {
+		if [4]int(codes) != [4]int{503, 503, 200, 503} || strings.Count(log.String(), "first round done") != 1 {
 			t.Errorf("/readyz before each round: %v; log:\n%s", codes, &log)
 		}
 	})

@@ -39,6 +39,7 @@ func (r *release) loseMetadata(t *testing.T) {
 	})
 	t.Log(r.awaitOutput(t, "restore", "exec", "service/metasrv", "--", "metactl", "status"))
 	t.Log(r.status(t, "members"))
+	r.awaitOutput(t, "0/1", "get", "pods", selector("controller")) // or helm --wait would succeed
 }
 
 // restore takes the one step of docs/kubernetes.md. It confirms the state when new frontends,
