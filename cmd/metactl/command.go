@@ -330,7 +330,7 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 func expectArgs(check cobra.PositionalArgs, want string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if err := check(cmd, args); err != nil {
-			return usagef("%q takes %s, not %d arguments", cmd.CommandPath(), want, len(args))
+			return usagef("%q takes %s, not %s", cmd.CommandPath(), want, output.Plural(uint64(len(args)), "argument"))
 		}
 		return nil
 	}

@@ -154,7 +154,8 @@ func (a *app) showQuarantine(ctx context.Context, c *client.Client) error {
 // printDataLossHint prints the "quarantine end --accept-data-loss" command as a hint, if any
 // table or group still waits for missing datanodes.
 func printDataLossHint(w *output.Printer, cluster uint64, r *metasrvpb.RestoreReport) {
-	const advice = "\nStart the datanodes that are missing. If they are only cut off, they may still accept writes.\n" +
+	const advice = "\nReports can take some seconds. If all datanodes run, look again.\n" +
+		"Start the datanodes that are missing. If they are only cut off, they may still accept writes.\n" +
 		"Only if they are lost for good: metactl quarantine end %d --accept-data-loss"
 	switch tables := slices.ContainsFunc(r.GetTables(), func(t *metasrvpb.RestoredTable) bool { return t.WouldLose != "" }); {
 	case tables && len(r.GetWaitingGroups()) > 0:

@@ -190,7 +190,7 @@ func BootstrapPending(id string, wait JoinWait) Problem {
 	}
 	p := unavailable(kindBootstrapPending, "the cluster has no metasrv leader yet: %s waits for %s", id, wait.Reason).ofMember(id)
 	if !wait.MemberSilent {
-		return p.run("After any correction that the member names, wait", cmdAwaitElection)
+		return p.run("If the member names a correction, make it. Then wait", cmdAwaitElection)
 	}
 	return p.run("Start the members of --initial-cluster that don't run, each on its machine", cmdStartMember).
 		run("Or correct what the member names. Then wait", cmdAwaitElection)

@@ -131,13 +131,14 @@ func (s step) inChart(kind, namespace string) step {
 	case kind != KindForeignDatanodes:
 	case s.command == cmdRestore: // an upgrade can't restore, because the controller has recorded the new cluster
 		return step{
-			"This cluster has no tables. If its members have lost their data, uninstall the release, which keeps all volumes",
+			"This cluster has no tables. If the members of the other cluster have lost their volumes, uninstall the release, which keeps all volumes",
 			helm + " get values RELEASE -o yaml > saved.yaml && " + helm + " uninstall RELEASE",
 		}
 	case rebuilds:
 		return step{
-			"Delete only the claims of the members, and install again. LOCATION has the backups, or is the word datanodes",
-			helm + " install RELEASE CHART -f saved.yaml --set-string restore.clusterID=" + cluster + ",restore.from=LOCATION",
+			"Then delete only the claims of the members, and install from the LOCATION of the backups, or from the word datanodes",
+			"kubectl -n " + namespace + " delete pvc -l app.kubernetes.io/instance=RELEASE,app.kubernetes.io/component=members && " +
+				helm + " install RELEASE CHART -f saved.yaml --set-string restore.clusterID=" + cluster + ",restore.from=LOCATION",
 		}
 	}
 	return s

@@ -52,7 +52,8 @@ func TestOfflineCommandsInTheChart(t *testing.T) {
 		"--set-string restore.clusterID=7,restore.from=LOCATION":    foreign,
 		"kubectl -n prod exec -it POD -- metasrv recover":           NoLeader(),
 		"lose the later ones, stop all members, and run in its pod": LeaderLacksCommittedEntries("a", errors.New("conflict")),
-		"members.paused": joining,
+		"members.paused":            joining,
+		"component=members && helm": foreign,
 	} {
 		once := chart.Adapt([]Problem{p})
 		got := once[0].String()
