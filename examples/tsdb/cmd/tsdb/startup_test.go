@@ -2,6 +2,7 @@ package main
 
 import (
 	"io"
+	"maps"
 	"net/http"
 	"strings"
 	"testing"
@@ -42,7 +43,11 @@ func TestNodesWithAutomaticIDsStartBeforeMetasrv(t *testing.T) {
 		resp, err := cl.Cluster().GetNode(t.Context(), &metasrvpb.GetNodeRequest{NodeId: id})
 		info := resp.GetNode().GetInfo()
 		isFrontend := info.GetRole() == metasrvpb.NodeRole_NODE_ROLE_FRONTEND
-		if labels := info.GetLabels(); len(labels) != 2 || labels["name"] != "pod" || labels["ordinal"] != "0" || info.GetEphemeral() != isFrontend {
+		want := map[string]string{"name": "pod", "ordinal": "0"}
+		if !isFrontend {
+			want["auto-id"] = "true"
+		}
+		if !maps.Equal(info.GetLabels(), want) || info.GetEphemeral() != isFrontend {
 			t.Errorf("node %d: %v, %v", id, info, err)
 		}
 	}
