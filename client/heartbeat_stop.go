@@ -80,7 +80,7 @@ func (t *HeartbeatTask) isMetasrvGone(ctx context.Context) bool {
 	var anyRuns atomic.Bool
 	for _, member := range t.client.members.allAddrs() {
 		asking.Go(func() {
-			// The limit outlasts a dial, so that an address without a machine doesn't count as slow.
+			// The limit outlasts a dial, so an address without a machine doesn't count as slow.
 			if _, err := t.askMemberForLeader(ctx, member, 2*t.client.cfg.AttemptTimeout); memberMayRun(err) {
 				anyRuns.Store(true)
 			}

@@ -42,8 +42,8 @@ type AgentConfig struct {
 	FillNodeStat func(context.Context, *metasrvpb.NodeStat)
 	// OnServing is called once the node has registered and serves its replicas.
 	OnServing func()
-	// StopTimeout limits the handover of an orderly stop. The default is 10 s, or 25 s with a Probe,
-	// plus 10 ms for each replica.
+	// StopTimeout limits the handover of an orderly stop. The default is 10 s, or 25 s with a
+	// Probe, plus 10 ms for each replica.
 	StopTimeout time.Duration
 	// Interval is the time between heartbeats until metasrv sets it.
 	Interval time.Duration

@@ -36,7 +36,7 @@ type fakeMetasrv struct {
 	pause      *metasrvpb.SchedulerPause
 	decisions  []*metasrvpb.Decision
 	procedures []*metasrvpb.Procedure
-	// stopReasons refuse each stop of a node, acceptErr each acceptance, and removeErr each removal.
+	// stopReasons refuse each stop, acceptErr each acceptance, and removeErr each removal.
 	stopReasons          []string
 	acceptErr, removeErr error
 	// scanned counts the replicas that checks have visited.

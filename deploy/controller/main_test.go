@@ -35,8 +35,8 @@ func TestControllerRefusesBadFlags(t *testing.T) {
 	}
 }
 
-// An upgrade that changes nothing keeps the controller's pod. helm --wait must then still fail for a
-// lost cluster.
+// An upgrade that changes nothing keeps the controller's pod. helm --wait must then still fail
+// for a lost cluster.
 func TestControllerIsReadyOnlyWhileAllIsAsWanted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := installed(t)
