@@ -267,6 +267,11 @@ regions: ## Disturb datanodes in simulated time: regions must stay writable and 
 	if [ -n "$${SEED:-}" ]; then $(GO) test -v -count=1 -timeout 0 -run '^TestRegions$$' ./server/regionsim; exit; fi
 	$(call search,./server/regionsim,TestRegions,$(REGION_SCHEDULES))
 
+.PHONY: mixed-scenarios
+mixed-scenarios: ## Check the scheduler on 200 generated clusters and loads (SCHEDULES=n for another number)
+	@$(NEW_SEED)
+	GOGC=400 SCHEDULES=$${SCHEDULES:-200} $(GO) test -v -count=1 -timeout 0 -run '^TestMixedScenarios$$' ./scheduler/simulate
+
 .PHONY: broken
 broken: broken-members broken-regions broken-datanodes ## Check that the fault tests catch members and datanodes that lack a guard
 

@@ -62,6 +62,15 @@ func (o *SimulatedLoop) SplitAutomatically(splitBytes uint64) {
 	}})
 }
 
+// TurnOff sets the mode of a policy to off. Call it after SplitAutomatically.
+func (o *SimulatedLoop) TurnOff(policy metasrvpb.SchedulerPolicy) {
+	for _, p := range o.settings.Policies {
+		if p.Policy == policy {
+			p.Mode = metasrvpb.PolicyMode_POLICY_MODE_OFF
+		}
+	}
+}
+
 // Refuse fails a decision that Round has just returned.
 func (o *SimulatedLoop) Refuse(d *metasrvpb.Decision, why string) {
 	d.State, d.Note, d.EndedAtMs = metasrvpb.DecisionState_DECISION_STATE_FAILED, why, d.DecidedAtMs

@@ -27,10 +27,18 @@ type SimulatedLoop struct {
 func NewSimulatedLoop(store *Store, regions map[metasrv.TableID]int) *SimulatedLoop {
 	o := &SimulatedLoop{loop: Loop{Store: store, windowSeconds: load.Window}, tables: map[metasrv.TableID]tableLoadCounters{}}
 	for id, count := range regions {
-		o.tables[id] = newTableLoadCounters(router.SequentialIndex(count))
+		o.CreateTable(id, count)
 	}
 	return o
 }
+
+// CreateTable starts to record the loads of a table with the given number of regions.
+func (o *SimulatedLoop) CreateTable(id metasrv.TableID, regions int) {
+	o.tables[id] = newTableLoadCounters(router.SequentialIndex(regions))
+}
+
+// DropTable stops recording a table. Its history is deleted at the end of the load window.
+func (o *SimulatedLoop) DropTable(id metasrv.TableID) { delete(o.tables, id) }
 
 // Add records the regions' rates for the period from begin to end, in Unix seconds. It reports
 // whether the period completed a load window.

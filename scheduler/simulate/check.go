@@ -69,7 +69,7 @@ func (s *Scenario) validate() error {
 			return fmt.Errorf("regions[%d].%w", i, err)
 		}
 	}
-	return s.checkEvents()
+	return cmp.Or(s.checkLifetimes(), s.checkEvents())
 }
 
 func (s *Scenario) checkRegion(r *Region) error {

@@ -36,12 +36,15 @@ type cluster struct {
 	copyCounts []int
 	// lostReplicas lists the replicas of failed nodes that are waiting to be rebuilt.
 	lostReplicas []lostReplica
+	// absentTables has the numbers of the tables that are dropped or not yet created. Their regions
+	// have no replicas.
+	absentTables map[int]bool
 }
 
 func newCluster(s *Scenario) *cluster {
 	c := &cluster{
 		scenario: s, capacity: make([]float64, len(s.Nodes)), loads: make([]Load, len(s.Regions)),
-		busy: make([]bool, len(s.Regions)), copyCounts: make([]int, len(s.Nodes)),
+		busy: make([]bool, len(s.Regions)), copyCounts: make([]int, len(s.Nodes)), absentTables: map[int]bool{},
 		served: make([]Load, len(s.Nodes)), restartCounts: make([]uint64, len(s.Nodes)), backAt: map[int]int64{},
 	}
 	for i, n := range s.Nodes {

@@ -30,7 +30,7 @@ func newStatsCollector() statsCollector { return statsCollector{leftAt: map[repl
 
 // recordStep records the utilisation of the nodes in one step.
 func (g *statsCollector) recordStep(nodes []balance.Node) {
-	var live []float64
+	live := make([]float64, 0, len(nodes))
 	row := make([]float32, len(nodes))
 	for i, n := range nodes {
 		row[i] = float32(math.NaN())
@@ -63,6 +63,9 @@ func (g *statsCollector) countDecision(at int64, r *balance.Region, d balance.De
 	if d.Op == balance.Move {
 		g.Moves++
 		g.GB += r.MB / 1024
+		if left, was := g.leftAt[replicaLocation{region: d.Region, node: d.To}]; was && at-left < oneDay {
+			g.Undone++
+		}
 		back = g.reversesRecentMove(at, d, false) || back
 	} else {
 		g.Leads++

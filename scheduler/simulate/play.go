@@ -33,12 +33,17 @@ func Play(s *Scenario, policy Policy) *Result {
 // PlayProduction simulates s with the real scheduler and its default settings. The scheduler
 // estimates capacities and speeds from simulated heartbeats.
 func PlayProduction(s *Scenario) *Result {
+	return playProduction(s, func(live *productionPolicy) Policy { return live.decide })
+}
+
+// playProduction simulates s with the policy that adapt derives from the real scheduler.
+func playProduction(s *Scenario, adapt func(*productionPolicy) Policy) *Result {
 	own := *s
 	own.Regions = slices.Clip(s.Regions) // splits append to it
 	p := newSimulation(&own)
 	p.histories.unitsPerLoad = capacityUnitsPerLoad(s)
 	live := newProductionPolicy(p)
-	r := p.run(live.decide, live.observe)
+	r := p.run(adapt(live), live.observe)
 	r.SetBack = live.scheduler.DowngradeReason()
 	return r
 }
@@ -65,6 +70,7 @@ func (p *simulation) run(policy Policy, observe func(at int64)) *Result {
 	p.policy = policy
 	for at := -s.History / s.Step * s.Step; at < 0 && policy != nil; at += s.Step {
 		p.curves.evaluate(at, p.loads)
+		p.applyLifetimes(at)
 		p.histories.recordStep(at, s.Step, p.loads, p.visible.Regions)
 		if observe != nil {
 			p.updateUtilisation()
@@ -81,6 +87,7 @@ func (p *simulation) run(policy Policy, observe func(at int64)) *Result {
 func (p *simulation) step(at int64) {
 	p.curves.evaluate(at, p.loads)
 	p.finishRestarts(at)
+	p.applyLifetimes(at)
 	for _, e := range p.scenario.Events {
 		if at-p.scenario.Step < e.At && e.At <= at {
 			p.logDecisions(at, p.applyEvent(e, at)...)

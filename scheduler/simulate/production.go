@@ -120,6 +120,9 @@ func (p *productionPolicy) decide(at int64, _ *balance.Cluster) (decided []balan
 func (p *productionPolicy) tables(yield func(autoadmin.Table) bool) {
 	var regions []balance.Region
 	for k, positions := range p.histories.tables {
+		if p.absentTables[p.histories.tableNumbers[k]] {
+			continue
+		}
 		regions = regions[:0]
 		for _, i := range positions {
 			r := p.visible.Regions[i]

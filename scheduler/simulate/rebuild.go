@@ -92,7 +92,7 @@ func (c *cluster) countLosses() (lost, short int) {
 		lacking[p.Region] = lacking[p.Region] || p.Op == balance.Add
 	}
 	for i, r := range c.visible.Regions {
-		if len(r.Replicas) == 0 {
+		if len(r.Replicas) == 0 && !c.absentTables[r.Table] {
 			lost++
 		} else if lacking[i] {
 			short++

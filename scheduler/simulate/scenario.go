@@ -25,6 +25,8 @@ type Scenario struct {
 	Regions []Region          `json:"regions"`
 	Events  []Event           `json:"events"`
 	Series  map[string]Series `json:"series"`
+	// Lifetimes lists the tables that are created or dropped. All other tables always exist.
+	Lifetimes []Lifetime `json:"lifetimes,omitempty"`
 	// Split sets the policy split to auto. SplitMB is its size limit, or 0 for the default.
 	Split   bool    `json:"split,omitempty"`
 	SplitMB float64 `json:"split_mb,omitempty"`

@@ -5,6 +5,7 @@ import "slices"
 const (
 	quarterHour = 900 // seconds
 	hour        = 3600
+	oneDay      = 24 * hour
 	// hotUtilisation is the utilisation above which a node is hot.
 	hotUtilisation = 0.9
 	// balancedCVThreshold is the coefficient of variation below which the load is even.
@@ -33,6 +34,8 @@ type Stats struct {
 	// Returns counts the moves and leader transfers that reversed a change made within the previous
 	// hour.
 	Returns int `json:"returns"`
+	// Undone counts the moves to a node that a replica of the region left less than a day before.
+	Undone int `json:"undone,omitempty"`
 	// Refused counts the invalid decisions that the simulator rejected.
 	Refused int `json:"refused"`
 	// Settle is the number of minutes until the load became even, or -1 if it never did. AfterEvent
