@@ -33,6 +33,8 @@ type balancer struct {
 	termStart time.Time
 	// nodesSeen is true once addNodes has run in this term.
 	nodesSeen bool
+	// skipsBalance keeps all regions in their cooldown, so that only urgent changes are planned.
+	skipsBalance bool
 
 	usage        *usage.Samples
 	speeds       *usage.SpeedEstimator
@@ -122,6 +124,11 @@ func (b *balancer) planChanges(m *roundState, what planScope, c *clusterModel, l
 		if i := c.regionIndex(id); i >= 0 { // during a cooldown, only urgent changes are planned
 			r := &c.Regions[i]
 			r.Fixed, r.Moved, r.Led = r.Fixed || s.isActive(m.now, true), m.now.Unix(), m.now.Unix()
+		}
+	}
+	if b.skipsBalance {
+		for i := range c.Regions {
+			c.Regions[i].Moved, c.Regions[i].Led = m.now.Unix(), m.now.Unix()
 		}
 	}
 	var decisions []balance.Decision

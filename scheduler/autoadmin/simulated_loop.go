@@ -24,6 +24,8 @@ type SimulatedLoop struct {
 	loadHistory *history.Store
 	settings    decision.Settings
 	bandwidth   copies.BandwidthLimiter
+	// regionCount is the number of regions in the last plan.
+	regionCount int
 	// decisions lists all decisions, oldest first. open is the unfinished subset.
 	decisions, open []*metasrvpb.Decision
 	// running lists the procedures that were running in the previous round.
@@ -62,10 +64,11 @@ func (o *SimulatedLoop) SplitAutomatically(splitBytes uint64) {
 	}})
 }
 
-// TurnOff sets the mode of a policy to off. Call it after SplitAutomatically.
-func (o *SimulatedLoop) TurnOff(policy metasrvpb.SchedulerPolicy) {
+// TurnBalanceOff sets the policy balance to off. Call it after SplitAutomatically.
+func (o *SimulatedLoop) TurnBalanceOff() {
+	o.skipsBalance = true
 	for _, p := range o.settings.Policies {
-		if p.Policy == policy {
+		if p.Policy == metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE {
 			p.Mode = metasrvpb.PolicyMode_POLICY_MODE_OFF
 		}
 	}
@@ -108,6 +111,7 @@ func (o *SimulatedLoop) Round(now time.Time, nodes []heartbeat.NodeStatus, runni
 	}
 	lim, _ := o.buildLimits(m, budget, o.decisionsNewestFirst) // the in-memory iterator never fails
 	c := newClusterModel(m.nodes, m.Rules)
+	c.Regions = make([]balance.Region, 0, o.regionCount)
 	for t := range tables {
 		if t.Index.IsSequential() {
 			t.Index = router.SequentialIndex(len(t.Regions))
@@ -117,6 +121,7 @@ func (o *SimulatedLoop) Round(now time.Time, nodes []heartbeat.NodeStatus, runni
 			regions[i].Replicas, regions[i].FollowerReads, regions[i].Fixed, regions[i].MB = r.Replicas, r.FollowerReads, r.Fixed, r.MB
 		}
 	}
+	o.regionCount = len(c.Regions)
 	_, a := o.planChanges(m, what, c, lim, loadHistory)
 	var begun []*metasrvpb.Decision
 	for _, d := range a.accepted {

@@ -30,7 +30,7 @@ func (l *Loop) writeRecord(r *peerpb.LoadRecord) {
 // recordMinute writes the node and busy-region loads for the minute ending at the given Unix time.
 // elapsed is the period over which served was accumulated.
 func (l *Loop) recordMinute(at int64, served []heartbeat.NodeUnits, elapsed time.Duration) {
-	m := &peerpb.MinuteLoads{RegionLoads: l.sampler.flush()}
+	m := &peerpb.MinuteLoads{RegionLoads: l.sampler.flush(), RegionIds: make([]uint64, 0, len(l.sampler.regions))}
 	for _, id := range l.sampler.regions {
 		m.RegionIds = append(m.RegionIds, uint64(id))
 	}

@@ -20,6 +20,8 @@ type SimulatedLoop struct {
 	// of the window has passed.
 	tables  map[metasrv.TableID]tableLoadCounters
 	elapsed time.Duration
+	// sampled is a reusable buffer for Add.
+	sampled []heartbeat.RegionRates
 }
 
 // NewSimulatedLoop returns a SimulatedLoop that records into the given store. regions maps each
@@ -44,11 +46,11 @@ func (o *SimulatedLoop) DropTable(id metasrv.TableID) { delete(o.tables, id) }
 // whether the period completed a load window.
 func (o *SimulatedLoop) Add(begin, end int64, rates func(metasrv.RegionID) heartbeat.Rates) (ended bool) {
 	l := &o.loop
-	sampled := make([]heartbeat.RegionRates, len(l.sampler.regions))
-	for i, id := range l.sampler.regions {
-		sampled[i] = heartbeat.RegionRates{Rates: rates(id), Reported: true}
+	o.sampled = o.sampled[:0]
+	for _, id := range l.sampler.regions {
+		o.sampled = append(o.sampled, heartbeat.RegionRates{Rates: rates(id), Reported: true})
 	}
-	l.sampler.add(sampled)
+	l.sampler.add(o.sampled)
 	if end/minute > begin/minute {
 		l.recordMinute(end/minute*minute, nil, time.Minute)
 	}

@@ -28,9 +28,10 @@ type historyRecorder struct {
 	// of the k-th table, whose id is metasrv.FirstTableID + k.
 	tableNumbers []int
 	tables       [][]int
-	// ids maps indexes in Scenario.Regions to region ids. indexByID is the inverse.
-	ids       []metasrv.RegionID
-	indexByID map[metasrv.RegionID]int
+	// ids maps indexes in Scenario.Regions to region ids. indexes is the inverse, by the position
+	// of the table and the region number.
+	ids     []metasrv.RegionID
+	indexes [][]int
 }
 
 func newHistoryRecorder(s *Scenario) *historyRecorder {
@@ -40,13 +41,12 @@ func newHistoryRecorder(s *Scenario) *historyRecorder {
 		byNumber[r.Table] = append(byNumber[r.Table], i)
 	}
 	m.tableNumbers = slices.Sorted(maps.Keys(byNumber))
-	m.indexByID = make(map[metasrv.RegionID]int, len(s.Regions))
 	for k, number := range m.tableNumbers {
 		m.tables, sizes[tableID(k)] = append(m.tables, byNumber[number]), len(byNumber[number])
 		for n, i := range byNumber[number] {
 			m.ids[i] = metasrv.NewRegionID(tableID(k), uint32(n))
-			m.indexByID[m.ids[i]] = i
 		}
+		m.indexes = append(m.indexes, slices.Clone(byNumber[number]))
 	}
 	m.recorder = history.NewSimulatedLoop(m.store, sizes)
 	return m
@@ -69,7 +69,9 @@ func capacityUnitsPerLoad(s *Scenario) float64 {
 }
 
 // regionIndex returns the index of the given region in Scenario.Regions.
-func (m *historyRecorder) regionIndex(id metasrv.RegionID) int { return m.indexByID[id] }
+func (m *historyRecorder) regionIndex(id metasrv.RegionID) int {
+	return m.indexes[id.Table()-metasrv.FirstTableID][id.Number()]
+}
 
 // wallTime converts a scenario time in seconds to a time.Time.
 func (m *historyRecorder) wallTime(at int64) time.Time { return time.Unix(m.startUnix+at, 0) }

@@ -33,7 +33,7 @@ type mixer struct {
 func mixedScenario(t testing.TB, seed uint64) *Scenario {
 	t.Helper()
 	m := &mixer{random: rand.New(rand.NewPCG(seed, 0)), Scenario: &Scenario{
-		Step: 60, History: 4 * oneDay, Duration: 2 * oneDay, CopyMBps: 50, CopyCost: 0.6, Split: true, Series: map[string]Series{},
+		Step: 60, History: 4 * oneDay, CoarseHistory: true, Duration: 2 * oneDay, CopyMBps: 50, CopyCost: 0.6, Split: true, Series: map[string]Series{},
 	}}
 	m.addSSDNodes()
 	m.addBaseLoad()
@@ -144,7 +144,7 @@ func phase(at, period float64) float64 { return at - period*math.Floor(at/period
 
 func flatDemand(float64) float64 { return 1 }
 
-// addBaseLoad adds about ten regions for each node, whose load follows the time of day.
+// addBaseLoad adds tables whose load follows the time of day.
 func (m *mixer) addBaseLoad() {
 	utilisation := m.between(0.2, 0.45)
 	if m.draws("busy", 0.2) {
@@ -155,7 +155,7 @@ func (m *mixer) addBaseLoad() {
 	for range tables {
 		swing, peak, weekend := m.between(0, 0.6), noon+m.between(-5*hour, 5*hour), m.between(0.2, 1.3)
 		size := m.between(0.3, 1.7) / float64(tables)
-		m.addTable(1+int(size*10*float64(m.ssdNodes)), size*m.between(0.5, 1.5)*utilisation*m.ssdCapacity, func(at float64) float64 {
+		m.addTable(1+int(size*float64(40+5*m.ssdNodes)), size*m.between(0.5, 1.5)*utilisation*m.ssdCapacity, func(at float64) float64 {
 			demand := 1 + swing*math.Cos(2*math.Pi*(at-peak)/oneDay)
 			if weekly && phase(at-saturday, 7*oneDay) < 2*oneDay {
 				demand *= weekend
@@ -245,7 +245,7 @@ func (m *mixer) addHDDTier() {
 		hot.Tables = append(hot.Tables, table)
 	}
 	nodes := 3 + m.random.IntN(18)
-	archive := m.addTable(4*nodes, m.addNodes("hdd", nodes, []float64{0.5})*m.between(0.01, 0.2), flatDemand)
+	archive := m.addTable(2*nodes, m.addNodes("hdd", nodes, []float64{0.5})*m.between(0.01, 0.2), flatDemand)
 	m.Rules = append(m.Rules, hot, Rule{Name: "cold", Require: map[string]string{"tier": "hdd"}, Tables: []int{archive}})
 }
 

@@ -15,7 +15,6 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/internal/seed"
 	"github.com/metasrv/metasrv/internal/suite"
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/balance"
 	"github.com/metasrv/metasrv/scheduler/load"
 )
@@ -83,7 +82,7 @@ func checkMixedScenario(t *testing.T, n uint64) *Result {
 // disks, repairs and splits are handled as usual.
 func playWithoutBalance(s *Scenario) *Result {
 	return playProduction(s, func(live *productionPolicy) Policy {
-		live.scheduler.TurnOff(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE)
+		live.scheduler.TurnBalanceOff()
 		return live.decide
 	})
 }

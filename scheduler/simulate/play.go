@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/metasrv/metasrv/scheduler/balance"
+	"github.com/metasrv/metasrv/scheduler/load"
 )
 
 // Policy is a balancing algorithm under test. It returns the changes to start at the given scenario
@@ -68,10 +69,10 @@ func newSimulation(s *Scenario) *simulation {
 func (p *simulation) run(policy Policy, observe func(at int64)) *Result {
 	s := p.scenario
 	p.policy = policy
-	for at := -s.History / s.Step * s.Step; at < 0 && policy != nil; at += s.Step {
+	for at := -s.History / s.Step * s.Step; at < 0 && policy != nil; at += s.warmUpStep(at) {
 		p.curves.evaluate(at, p.loads)
 		p.applyLifetimes(at)
-		p.histories.recordStep(at, s.Step, p.loads, p.visible.Regions)
+		p.histories.recordStep(at, s.warmUpStep(at), p.loads, p.visible.Regions)
 		if observe != nil {
 			p.updateUtilisation()
 			observe(at)
@@ -82,6 +83,14 @@ func (p *simulation) run(policy Policy, observe func(at int64)) *Result {
 	}
 	p.collector.LostRegions, p.collector.ShortRegions = p.countLosses()
 	return &Result{Figures: p.collector.stats(s), Log: p.log, Utilisation: p.collector.utilisation, Violations: p.countViolations()}
+}
+
+// warmUpStep returns the length of the warm-up step that begins at the given time.
+func (s *Scenario) warmUpStep(at int64) int64 {
+	if s.CoarseHistory && at < -2*hour && at%load.Window == 0 {
+		return max(1, load.Window/s.Step) * s.Step
+	}
+	return s.Step
 }
 
 func (p *simulation) step(at int64) {

@@ -11,6 +11,8 @@ type Scenario struct {
 	// History is the length of the warm-up period before time 0, which fills the load histories.
 	History  int64 `json:"history"`
 	Duration int64 `json:"duration"`
+	// CoarseHistory plays the warm-up in steps of a load window, except for its last two hours.
+	CoarseHistory bool `json:"coarse_history,omitempty"`
 	// CopyMBps is each node's total bandwidth for replica copies, in MB/s.
 	CopyMBps float64 `json:"copy_mbps"`
 	// CopyCost is the load that a replica copy adds to both its source and its target, per MB/s.

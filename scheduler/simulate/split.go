@@ -75,7 +75,8 @@ func (m *historyRecorder) split(i int) {
 	lower, upper := m.recorder.Split(m.ids[i])
 	table := &m.tables[lower.Table()-metasrv.FirstTableID]
 	*table = slices.Insert(*table, slices.Index(*table, i)+1, len(m.ids))
-	m.indexByID[lower], m.indexByID[upper] = i, len(m.ids)
+	indexes := &m.indexes[lower.Table()-metasrv.FirstTableID]
+	*indexes = append(*indexes, i, len(m.ids)) // the halves have the next two numbers
 	m.ids[i] = lower
 	m.ids = append(m.ids, upper)
 }

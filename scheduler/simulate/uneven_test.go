@@ -128,5 +128,7 @@ func TestNewTableEachDayKeepsThePeak(t *testing.T) {
 			s.Regions = append(s.Regions, Region{Table: table, MB: 100, Grow: 1, Replicas: []int{node, node + 1}, Write: writes})
 		}
 	}
-	checkThresholds(t, threshold{"p99 of the busiest node", balanced(s).PeakP99, 1.05 * playWithoutBalance(s).PeakP99})
+	checkThresholds(t, threshold{"p99 with tables created on their day", balanced(s).PeakP99, 1.05 * playWithoutBalance(s).PeakP99})
+	s.Lifetimes = nil
+	checkThresholds(t, threshold{"p99 with tables created in advance", balanced(s).PeakP99, 1.05 * playWithoutBalance(s).PeakP99})
 }
