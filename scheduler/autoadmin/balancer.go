@@ -51,8 +51,10 @@ type balancer struct {
 	fingerprint                          uint64
 	fastRecheckUntil, nextPlacementCheck time.Time
 
-	// autoSince maps each policy to the time when it was first seen in "auto" mode.
-	autoSince map[metasrvpb.SchedulerPolicy]time.Time
+	// trackRecords has an entry for each policy in "auto" mode.
+	trackRecords map[metasrvpb.SchedulerPolicy]*trackRecord
+	// baselines has the latest decision of each region, until it is too late to measure it.
+	baselines map[metasrv.RegionID]*baseline
 	// measuredAt is when the loop last looked for finished decisions whose effect should be
 	// measured.
 	measuredAt time.Time
@@ -63,7 +65,8 @@ func newBalancer(window time.Duration, now time.Time) balancer {
 	return balancer{
 		window: window, termStart: now, usage: usage.NewSamples(window), speeds: usage.NewSpeedEstimator(),
 		availability: map[metasrv.NodeID]*nodeAvailability{}, planner: balance.Planner{Period: int64(window / time.Second)},
-		lastChanges: changeTimesByRegion{}, repartitionedAt: map[metasrv.TableID]time.Time{}, autoSince: map[metasrvpb.SchedulerPolicy]time.Time{},
+		lastChanges: changeTimesByRegion{}, repartitionedAt: map[metasrv.TableID]time.Time{},
+		trackRecords: map[metasrvpb.SchedulerPolicy]*trackRecord{}, baselines: map[metasrv.RegionID]*baseline{},
 	}
 }
 
@@ -147,6 +150,7 @@ func (b *balancer) planChanges(m *roundState, what planScope, c *clusterModel, l
 		}
 	}
 	a = admitProposals(wanted, lim, m.open)
+	b.recordBaselines(m, a.accepted)
 	if what == scopeAll && c.Splits {
 		wanted = append(wanted, b.planSplits(m, c, lim, splits, &a)...)
 	}

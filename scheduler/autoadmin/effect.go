@@ -19,9 +19,9 @@ const (
 	// The effect of a decision is evaluated only if it is large enough to measure. Its expected
 	// gain must reach both minMeasurableGain and noiseSigmas standard deviations of the load noise.
 	minMeasurableGain, noiseSigmas = 0.02, 3
-	// maxNoiseThreshold caps the noise threshold, below which the gain of a decision is too small
-	// to evaluate. Without the cap, a policy that makes the load noisy would escape evaluation.
-	maxNoiseThreshold = 0.3
+	// maxLoadMismatch is the factor by which a node's change of load may differ from the promise.
+	// Beyond it, demand has changed too much to tell what the decision did.
+	maxLoadMismatch = 2
 	// A policy is switched to "advise" mode if failureThreshold of its last policySampleSize
 	// decisions were ineffective.
 	policySampleSize, failureThreshold = 8, 5
@@ -29,12 +29,22 @@ const (
 	minGainRatio = 1.0 / 3
 )
 
-// decisionEffect is how much a decision reduces the difference in utilisation between its two
-// nodes.
-type decisionEffect struct{ expected, actual float64 }
+// nodeEffect is what happened to the source or the target of a decision.
+type nodeEffect struct {
+	before, after nodeReading
+	// promised is the expected change of the utilisation, including concurrent decisions.
+	promised float64
+}
 
-// isIneffective reports whether the actual gain is far below the expected gain.
-func (e decisionEffect) isIneffective() bool { return e.actual < minGainRatio*e.expected }
+// loadChange returns the change of the reported load, as a fraction of the node's capacity.
+func (e nodeEffect) loadChange() float64 {
+	change := (e.after.load - e.before.load) / e.before.capacity
+	if math.Abs(change) < minGainRatio*math.Abs(e.promised) {
+		// The node's total has stayed. Its replicas may claim a load that it never served.
+		change += (e.after.discrepancy - e.before.discrepancy) / e.before.capacity
+	}
+	return change
+}
 
 // expectedUtilisationChange returns the predicted change in node's utilisation from executing d.
 func expectedUtilisationChange(d *metasrvpb.Decision, node uint64) float64 {
@@ -47,25 +57,41 @@ func expectedUtilisationChange(d *metasrvpb.Decision, node uint64) float64 {
 	return 0
 }
 
-// effectOf returns the measured and the expected gain of d. The expected gain includes concurrent
-// decisions on the same nodes. ok is false if d was not measured, or if the expected gain is below
-// threshold.
-func effectOf(d *metasrvpb.Decision, all []*metasrvpb.Decision, threshold float64) (e decisionEffect, ok bool) {
-	if d.Measured == nil || d.Before == nil || d.Expected == nil {
-		return e, false
-	}
-	for _, other := range all {
-		if other.State == metasrvpb.DecisionState_DECISION_STATE_DONE && other.EndedAtMs >= d.DecidedAtMs &&
-			other.DecidedAtMs <= d.EndedAtMs+minMeasureDelay.Milliseconds() {
-			e.expected += expectedUtilisationChange(other, d.ToNodeId) - expectedUtilisationChange(other, d.FromNodeId)
+// promisedChange returns the expected change in node's utilisation from d and from the decisions
+// that ran at the same time. done lists the executed decisions, including d.
+func promisedChange(d *metasrvpb.Decision, done []*metasrvpb.Decision, node uint64) (change float64) {
+	for _, other := range done {
+		if other.EndedAtMs >= d.DecidedAtMs && other.DecidedAtMs <= d.EndedAtMs+minMeasureDelay.Milliseconds() {
+			change += expectedUtilisationChange(other, node)
 		}
 	}
-	gap := func(b *metasrvpb.LoadBalance) float64 { return b.FromUtilisation - b.ToUtilisation }
-	e.actual = gap(d.Before) - gap(d.Measured)
-	if e.expected < 0 { // the target node loses load, because followers serve the reads
-		e = decisionEffect{-e.expected, -e.actual}
+	return change
+}
+
+// gainRatio returns the fraction of its expected gain that a decision has achieved, from 0 to 1.
+// ok is false if that can't be told, or if the expected gain is below threshold.
+//
+// Without the decision, the moved load would still be on its source. So the gain is that load times
+// the response of the utilisation to load. Demand changes both load and utilisation, and leaves the
+// response as it is.
+func gainRatio(from, to nodeEffect, threshold float64) (ratio float64, ok bool) {
+	expected, count := 0.0, 0.0
+	for _, e := range []nodeEffect{from, to} {
+		if !e.before.isComparableTo(e.after) {
+			continue
+		}
+		change := e.loadChange()
+		if e.promised == 0 || change/e.promised < 1.0/maxLoadMismatch || change/e.promised > maxLoadMismatch {
+			return 0, false
+		}
+		count++
+		expected += math.Abs(change)
+		ratio += min(max((e.after.utilisation-e.before.utilisation)/change, 0), 1)
 	}
-	return e, e.expected >= threshold
+	if expected < threshold {
+		return 0, false
+	}
+	return ratio / count, true
 }
 
 // isLoadDriven reports whether d was made because of load, as opposed to a full disk or a placement
@@ -84,34 +110,35 @@ func isLoadDriven(d *metasrvpb.Decision) bool {
 // isUrgent reports whether d relieves a full disk or fixes a placement violation.
 func isUrgent(d *metasrvpb.Decision) bool { return !isLoadDriven(d) }
 
-// downgradeReason returns why policy must be switched to "advise" mode, or "" if it is effective
-// enough. The decisions must be sorted newest first. Decisions older than since are ignored.
-func downgradeReason(policy metasrvpb.SchedulerPolicy, all []*metasrvpb.Decision, since time.Time, threshold float64) string {
-	n, bad := 0, 0
-	var sum decisionEffect
-	last := int64(math.MaxInt64)
-	for _, d := range all {
-		if d.Policy != policy || d.DecidedAtMs < since.UnixMilli() || !isLoadDriven(d) || math.Abs(expectedUtilisationChange(d, d.FromNodeId)) < minMeasurableGain/10 {
-			continue
-		}
-		if d.EndedAtMs > last {
-			continue // skip overlaps, or one load shift would count as several failures
-		}
-		e, ok := effectOf(d, all, threshold)
-		if !ok {
-			continue
-		}
-		sum.expected, sum.actual = sum.expected+e.expected, sum.actual+e.actual
-		last = d.DecidedAtMs - minMeasureDelay.Milliseconds()
-		if e.isIneffective() {
+// trackRecord holds the results of a policy's latest decisions in "auto" mode, in this term.
+type trackRecord struct {
+	gainRatios []float64
+	// measuredAtMs is when the latest result was added.
+	measuredAtMs int64
+}
+
+// add records the gain ratio of d. It skips a decision that overlaps the previous one, or else one
+// disturbance would count as several failures.
+func (r *trackRecord) add(now time.Time, d *metasrvpb.Decision, ratio float64) {
+	if d.EndedAtMs < r.measuredAtMs && !isFutureTimestamp(r.measuredAtMs, now) {
+		return
+	}
+	r.measuredAtMs = now.UnixMilli()
+	r.gainRatios = append(r.gainRatios, ratio)
+	r.gainRatios = r.gainRatios[max(0, len(r.gainRatios)-policySampleSize):]
+}
+
+// downgradeReason returns why the policy must be switched to "advise" mode, or "".
+func (r *trackRecord) downgradeReason() string {
+	bad, sum := 0, 0.0
+	for _, ratio := range r.gainRatios {
+		sum += ratio
+		if ratio < minGainRatio {
 			bad++
 		}
-		if n++; n == policySampleSize {
-			break
-		}
 	}
-	if bad < failureThreshold || !sum.isIneffective() {
+	if bad < failureThreshold || sum >= minGainRatio*float64(len(r.gainRatios)) {
 		return ""
 	}
-	return fmt.Sprintf("%d of its last %d decisions gained less than a third of what they promised", bad, n)
+	return fmt.Sprintf("%d of its last %d decisions gained less than a third of what they promised", bad, len(r.gainRatios))
 }

@@ -1,91 +1,103 @@
 package autoadmin
 
 import (
+	"math"
 	"testing"
 	"time"
 
+	"pgregory.net/rapid"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/seed/property"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// moved returns a decision that should take 10 % from node 1 to node 2, from 60 % and 20 %.
-func moved(at time.Time, from, to float64) *metasrvpb.Decision {
-	return &metasrvpb.Decision{
-		Policy: balancePolicy, State: metasrvpb.DecisionState_DECISION_STATE_DONE, FromNodeId: 1, ToNodeId: 2,
-		DecidedAtMs: at.UnixMilli(), EndedAtMs: at.Add(time.Minute).UnixMilli(),
-		Before:   &metasrvpb.LoadBalance{FromUtilisation: 0.6, ToUtilisation: 0.2},
-		Expected: &metasrvpb.LoadBalance{FromUtilisation: 0.5, ToUtilisation: 0.3},
-		Measured: &metasrvpb.LoadBalance{FromUtilisation: from, ToUtilisation: to},
+func readingOf(load, cpu float64) nodeReading {
+	return nodeReading{utilisation: min(1, cpu), load: load, capacity: 1, saturated: cpu > saturatedCPU}
+}
+
+// The decision should take 10 % from a node at 60 % to a node at 20 %.
+func TestGainRatio(t *testing.T) {
+	const unknown = -1
+	for name, test := range map[string]struct {
+		from, to        nodeReading
+		threshold, want float64
+	}{
+		"as expected":              {readingOf(0.5, 0.5), readingOf(0.3, 0.3), 0.02, 1},
+		"demand has risen":         {readingOf(0.54, 0.54), readingOf(0.38, 0.38), 0.02, 1},
+		"the region has gone idle": {readingOf(0.5, 0.5), readingOf(0.2, 0.2), 0.02, unknown},
+		"a job with cheap units":   {readingOf(0.9, 0.6), readingOf(0.7, 0.3), 0.02, unknown},
+		"other work on the source": {readingOf(0.5, 0.9), readingOf(0.3, 0.3), 0.02, 0.5},
+		"the source is saturated":  {readingOf(0.5, 1), readingOf(0.3, 0.3), 0.02, 1},
+		"nothing gained":           {readingOf(0.5, 0.6), readingOf(0.3, 0.2), 0.02, 0},
+		"within the noise":         {readingOf(0.5, 0.6), readingOf(0.3, 0.2), 0.3, unknown},
+		"not measured":             {nodeReading{}, nodeReading{}, 0.02, unknown},
+	} {
+		got, ok := gainRatio(nodeEffect{readingOf(0.6, 0.6), test.from, -0.1}, nodeEffect{readingOf(0.2, 0.2), test.to, 0.1}, test.threshold)
+		if ok != (test.want != unknown) || ok && math.Abs(got-test.want) > 1e-9 {
+			t.Errorf("%s: %g, %t; want %g", name, got, ok, test.want)
+		}
 	}
 }
 
-func TestEffect(t *testing.T) {
-	at := time.Unix(1_700_000_000, 0)
-	small := moved(at, 0.6, 0.2)
-	small.Expected = &metasrvpb.LoadBalance{FromUtilisation: 0.595, ToUtilisation: 0.205}
-	unknown := moved(at, 0, 0)
-	unknown.Measured = nil
-	two := moved(at, 0.4, 0.4)
-	for _, test := range []struct {
-		name       string
-		d          *metasrvpb.Decision
-		others     []*metasrvpb.Decision
-		ok, failed bool
+func TestDemandNeverFailsADecision(t *testing.T) {
+	property.Check(t, func(t *rapid.T) {
+		node := func(promised float64) nodeEffect {
+			base, slope := rapid.Float64Range(0, 0.3).Draw(t, "base"), rapid.Float64Range(0.4, 3).Draw(t, "slope")
+			before := rapid.Float64Range(0, 1.5).Draw(t, "load")
+			after := max(0, before+promised+rapid.Float64Range(-0.5, 0.5).Draw(t, "demand"))
+			return nodeEffect{readingOf(before, base+slope*before), readingOf(after, base+slope*after), promised}
+		}
+		if ratio, ok := gainRatio(node(-0.1), node(0.1), minMeasurableGain); ok && ratio < minGainRatio {
+			t.Errorf("the gain ratio is %g", ratio)
+		}
+	})
+}
+
+func TestTrackRecord(t *testing.T) {
+	for name, test := range map[string]struct {
+		ratios []float64
+		apart  time.Duration
+		want   bool
 	}{
-		{"as expected", moved(at, 0.5, 0.3), nil, true, false},
-		{"the whole load has risen", moved(at, 0.8, 0.6), nil, true, false},
-		{"nothing gained", moved(at, 0.6, 0.2), nil, true, true},
-		{"too small to be seen", small, nil, false, false},
-		{"not measured", unknown, nil, false, false},
-		{"two at once", two, []*metasrvpb.Decision{moved(at.Add(time.Minute), 0.4, 0.4)}, true, false},
-		{"only one of two has helped", moved(at, 0.57, 0.24), []*metasrvpb.Decision{moved(at.Add(time.Minute), 0, 0)}, true, true},
-		{"another one much later", moved(at, 0.56, 0.24), []*metasrvpb.Decision{moved(at.Add(time.Hour), 0, 0)}, true, false},
+		"four bad ones":    {[]float64{0, 0, 0, 0}, time.Hour, false},
+		"four of eight":    {[]float64{0, 0, 0, 0, 0, 1, 1, 1, 1}, time.Hour, false},
+		"six of eight":     {[]float64{1, 1, 1, 1, 0, 0, 0, 0, 0, 0}, time.Hour, true},
+		"at the same time": {[]float64{0, 0, 0, 0, 0, 0}, time.Minute, false},
 	} {
-		t.Run(test.name, func(t *testing.T) {
-			e, ok := effectOf(test.d, append(test.others, test.d), minMeasurableGain)
-			if ok != test.ok || ok && e.isIneffective() != test.failed {
-				t.Errorf("effect %+v, %t", e, ok)
-			}
+		var r trackRecord
+		for i, ratio := range test.ratios {
+			ended := time.Unix(0, 0).Add(time.Duration(i) * test.apart)
+			r.add(ended.Add(minMeasureDelay), &metasrvpb.Decision{EndedAtMs: ended.UnixMilli()}, ratio)
+		}
+		if why := r.downgradeReason(); (why != "") != test.want {
+			t.Errorf("%s: %q", name, why)
+		}
+	}
+}
+
+// Regions move from node 1 to node 2, and the policy is one failure short of a setback.
+func TestLiveOnlyFaultsSetAPolicyBack(t *testing.T) {
+	for name, fault := range map[string]func(*metasrvpb.NodeStat){
+		"no fault":                  nil,
+		"the utilisation stays":     func(n *metasrvpb.NodeStat) { n.CpuUsage = 0.5 },
+		"replicas claim their load": func(n *metasrvpb.NodeStat) { n.CpuUsage, n.Wcus = 0.5, 500 },
+	} {
+		t.Run(name, func(t *testing.T) {
+			live(t, 2, func(t *testing.T, s *site) {
+				s.writes = each(90)
+				if fault != nil {
+					s.change = func(_ metasrv.NodeID, req *metasrvpb.HeartbeatRequest) { fault(req.NodeStat) }
+				}
+				s.spread("t", 4)
+				s.pass(time.Minute)
+				s.loop.trackRecords[balancePolicy].gainRatios = make([]float64, failureThreshold-1)
+				s.pass(25 * time.Minute)
+				if mode := s.mode(balancePolicy); (mode == metasrvpb.PolicyMode_POLICY_MODE_ADVISE) != (fault != nil) {
+					s.tell(20)
+					t.Errorf("%s; results: %v", mode, s.loop.trackRecords[balancePolicy])
+				}
+			})
 		})
-	}
-}
-
-func TestDisappointingPolicy(t *testing.T) {
-	at := time.Unix(1_700_000_000, 0)
-	list := func(good, bad int) (all []*metasrvpb.Decision) {
-		for i := range good + bad {
-			d := moved(at.Add(-time.Duration(i)*time.Hour), 0.6, 0.2)
-			if i >= bad {
-				d.Measured = d.Expected
-			}
-			all = append(all, d)
-		}
-		return all
-	}
-	long := at.Add(-100 * time.Hour)
-	for _, test := range []struct {
-		name  string
-		all   []*metasrvpb.Decision
-		since time.Time
-		want  bool
-	}{
-		{"none", nil, long, false},
-		{"four bad ones", list(0, 4), long, false},
-		{"four of eight", list(4, 4), long, false},
-		{"six of eight", list(2, 6), long, true},
-		{"bad ones before a person chose auto", list(0, 8), at.Add(-3 * time.Hour), false},
-	} {
-		if why := downgradeReason(balancePolicy, test.all, test.since, minMeasurableGain); (why != "") != test.want {
-			t.Errorf("%s: %q", test.name, why)
-		}
-	}
-	if downgradeReason(reliefPolicy, list(0, 8), long, minMeasurableGain) != "" {
-		t.Error("a policy is evaluated by the decisions of another one")
-	}
-	fromFullDisk := list(0, 8)
-	for _, d := range fromFullDisk {
-		d.Policy = reliefPolicy
-	}
-	if why := downgradeReason(reliefPolicy, fromFullDisk, long, minMeasurableGain); why != "" {
-		t.Errorf("moves away from a full disk are evaluated by the load: %s", why)
 	}
 }

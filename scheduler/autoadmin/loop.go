@@ -121,6 +121,7 @@ func (l *Loop) collectRoundState(now time.Time) (*roundState, error) {
 		return nil, err
 	}
 	l.addNodes(m, statuses)
+	m.replicaLoad = func(node metasrv.NodeID) float64 { return l.sumReplicaLoads(m, statuses, node) }
 	return m, nil
 }
 

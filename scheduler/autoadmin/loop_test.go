@@ -175,9 +175,10 @@ func TestBalance(t *testing.T) {
 			}
 			if d.Measured == nil {
 				t.Errorf("the effect of a decision was not measured: %v", d)
-			} else if e, ok := effectOf(d, w.decisions(), minMeasurableGain); !ok || e.isIneffective() {
-				t.Errorf("the effect was %+v (%t): %v", e, ok, d)
 			}
+		}
+		if ratios := w.loop.trackRecords[balancePolicy].gainRatios; len(ratios) == 0 || slices.Min(ratios) < 0.8 {
+			t.Errorf("the decisions have achieved %v of their promises", ratios)
 		}
 		if b := w.loop.Balance(); b == nil || b.Spread > 0.05 {
 			t.Errorf("the nodes are used unevenly: %v", b)

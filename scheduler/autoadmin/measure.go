@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/decision"
 	"github.com/metasrv/metasrv/scheduler/load"
@@ -33,17 +34,17 @@ func (l *Loop) evaluatePolicies(ctx context.Context, m *roundState) error {
 // A new metasrv leader measures nothing during its first load.Window.
 func (b *balancer) measureEffects(m *roundState, latest decisionSeq) (due []*metasrvpb.Decision, policy metasrvpb.SchedulerPolicy, why string, err error) {
 	for _, p := range m.Policies {
-		if _, seen := b.autoSince[p.Policy]; p.Mode != metasrvpb.PolicyMode_POLICY_MODE_AUTO {
-			delete(b.autoSince, p.Policy)
-		} else if !seen {
-			b.autoSince[p.Policy] = m.now
+		if p.Mode != metasrvpb.PolicyMode_POLICY_MODE_AUTO {
+			delete(b.trackRecords, p.Policy)
+		} else if b.trackRecords[p.Policy] == nil {
+			b.trackRecords[p.Policy] = &trackRecord{measuredAtMs: m.now.UnixMilli()}
 		}
 	}
 	if m.now.Sub(b.termStart) < load.Window*time.Second || m.now.Sub(b.measuredAt) < measurePeriod {
 		return nil, 0, "", nil
 	}
 	b.measuredAt = m.now
-	b.noise.update(m.now, m.nodes)
+	b.sampleNoise(m)
 	var last []*metasrvpb.Decision
 	for d, err := range latest {
 		if err != nil {
@@ -65,12 +66,66 @@ func (b *balancer) measureEffects(m *roundState, latest decisionSeq) (due []*met
 			due = append(due, d)
 		}
 	}
+	b.judgeDecisions(m, due, last)
 	for _, policy := range policies {
-		if since, auto := b.autoSince[policy]; auto && len(due) > 0 {
-			if why := downgradeReason(policy, last, since, b.noise.threshold()); why != "" {
-				return due, policy, why, nil
-			}
+		if r := b.trackRecords[policy]; r != nil && r.downgradeReason() != "" {
+			return due, policy, r.downgradeReason(), nil
 		}
 	}
 	return due, 0, "", nil
+}
+
+// baseline holds the readings of a decision's nodes at the time of the decision.
+type baseline struct {
+	decision *metasrvpb.Decision
+	from, to nodeReading
+	// lastOpenAt is when the decision was last seen unfinished.
+	lastOpenAt time.Time
+}
+
+// recordBaselines reads the nodes of the load-driven decisions that start now.
+func (b *balancer) recordBaselines(m *roundState, accepted []*metasrvpb.Decision) {
+	read := b.nodeReader(m)
+	for _, d := range accepted {
+		if d.State == metasrvpb.DecisionState_DECISION_STATE_ADMITTED && isLoadDriven(d) {
+			b.baselines[metasrv.RegionID(d.RegionId)] = &baseline{decision: d, from: read(d.FromNodeId), to: read(d.ToNodeId), lastOpenAt: m.now}
+		}
+	}
+}
+
+// judgeDecisions adds the due decisions to the track records, and drops obsolete baselines.
+func (b *balancer) judgeDecisions(m *roundState, due, done []*metasrvpb.Decision) {
+	read := b.nodeReader(m)
+	for _, d := range due {
+		before, record := b.baselines[metasrv.RegionID(d.RegionId)], b.trackRecords[d.Policy]
+		if before == nil || before.decision.DecidedAtMs != d.DecidedAtMs || record == nil {
+			continue
+		}
+		from := nodeEffect{before.from, read(d.FromNodeId), promisedChange(d, done, d.FromNodeId)}
+		to := nodeEffect{before.to, read(d.ToNodeId), promisedChange(d, done, d.ToNodeId)}
+		if ratio, ok := gainRatio(from, to, b.noise.threshold()); ok {
+			record.add(m.now, d, ratio)
+		}
+	}
+	for id, before := range b.baselines {
+		if m.open[id] != nil {
+			before.lastOpenAt = m.now
+		} else if m.now.Sub(before.lastOpenAt).Abs() > maxMeasureDelay {
+			delete(b.baselines, id)
+		}
+	}
+}
+
+// sampleNoise updates the noise from the nodes that no recent decision has changed. Otherwise
+// ineffective decisions would count as noise, and escape evaluation.
+func (b *balancer) sampleNoise(m *roundState) {
+	readings := make(map[uint64]nodeReading, len(m.nodes))
+	for i, n := range m.nodes {
+		readings[n.ID] = b.readNode(m, i)
+	}
+	for _, before := range b.baselines {
+		delete(readings, before.decision.FromNodeId)
+		delete(readings, before.decision.ToNodeId)
+	}
+	b.noise.update(m.now, readings)
 }

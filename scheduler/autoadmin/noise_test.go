@@ -4,22 +4,20 @@ import (
 	"math"
 	"testing"
 	"time"
-
-	"github.com/metasrv/metasrv/scheduler/balance"
 )
 
 func TestNoiseThreshold(t *testing.T) {
-	for name, test := range map[string]struct{ first, second, want float64 }{
-		"constant load":             {0, 0, minMeasurableGain},
-		"both nodes swing together": {0.2, 0.2, minMeasurableGain},
-		"one node swings":           {0.05, 0, 0.15},
-		"one node swings widely":    {0.4, 0, maxNoiseThreshold},
+	for name, test := range map[string]struct{ first, second, firstLoad, want float64 }{
+		"constant load":                 {0, 0, 0, minMeasurableGain},
+		"both nodes swing together":     {0.2, 0.2, 0, minMeasurableGain},
+		"one node swings":               {0.05, 0, 0, 0.15},
+		"one node swings with its load": {0.4, 0, 0.4, minMeasurableGain},
 	} {
 		var u noiseEstimator
 		for i := range 10 {
 			high := float64(i % 2)
-			u.update(time.Unix(0, 0).Add(time.Duration(i)*minMeasureDelay), []balance.Node{
-				{ID: 1, Live: true, Utilisation: 0.3 + high*test.first}, {ID: 2, Live: true, Utilisation: 0.5 + high*test.second},
+			u.update(time.Unix(0, 0).Add(time.Duration(i)*minMeasureDelay), map[uint64]nodeReading{
+				1: readingOf(high*test.firstLoad, 0.3+high*test.first), 2: readingOf(0, 0.5+high*test.second),
 			})
 		}
 		if got := u.threshold(); math.Abs(got-test.want) > 1e-6 {

@@ -31,6 +31,8 @@ type roundState struct {
 	nodes            []balance.Node
 	exclusionReasons map[metasrv.NodeID]string
 	usage.Capacities
+	// replicaLoad sums the loads that the replicas of a node report. It is nil in the simulator.
+	replicaLoad func(metasrv.NodeID) float64
 	// haltReason is the reason why all scheduling is suspended, or "".
 	haltReason string
 }
