@@ -32,6 +32,8 @@ type nodeAvailability struct {
 	// inferredSize is the node's size relative to a typical node, as estimated by
 	// inferCapacityFromSpeed. It is 0 unless the node was classified as a smaller machine.
 	inferredSize float64
+	// overloadedSince is when the current overload began, or zero.
+	overloadedSince time.Time
 }
 
 // newAvailability starts tracking a node. A new metasrv leader has not seen earlier restarts, so in

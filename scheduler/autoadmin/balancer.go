@@ -134,6 +134,7 @@ func (b *balancer) planChanges(m *roundState, what planScope, c *clusterModel, l
 			c.Regions[i].Moved, c.Regions[i].Led = m.now.Unix(), m.now.Unix()
 		}
 	}
+	c.markRefusedSplits(lim)
 	var decisions []balance.Decision
 	held := false
 	if what == scopeAll {

@@ -70,6 +70,7 @@ func (b *balancer) addNodes(m *roundState, statuses []heartbeat.NodeStatus) {
 			}
 		}
 	}
+	b.trackOverloads(m)
 	if !m.Sized {
 		b.inferCapacityFromSpeed(m.nodes)
 	}

@@ -61,3 +61,12 @@ func (l *admissionLimits) splitBackoffReason(d *metasrvpb.Decision) string {
 	}
 	return fmt.Sprintf("decision %d: %s. The next attempt may begin at %s", b.last.DecisionId, strings.TrimSuffix(b.last.Note, "."), formatDate(b.until()))
 }
+
+// markRefusedSplits lets the planner choose other regions than those in a backoff.
+func (c *clusterModel) markRefusedSplits(lim *admissionLimits) {
+	for attempt := range lim.splitBackoffs {
+		if i := c.regionIndex(attempt.region); i >= 0 && attempt.kind == metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION && !attempt.bySize {
+			c.Regions[i].SplitRefused = true
+		}
+	}
+}

@@ -81,6 +81,8 @@ type Node struct {
 	// OnProbation means that the node has recovered recently and may fail again. It is a target
 	// only for mandatory moves, not for load balancing.
 	OnProbation bool
+	// Overload is how long the node has been above OverloadedUtilisation.
+	Overload OverloadStage
 	// Throughput is the total throughput that tables can reserve on the node, or zero if unknown.
 	Throughput placement.Throughput
 
@@ -105,6 +107,8 @@ type Region struct {
 	FollowerReads bool
 	// Fixed means that the plan must not change the region.
 	Fixed bool
+	// SplitRefused means that a recent split for load has failed or was rejected.
+	SplitRefused bool
 	// Unopened is a bit mask: bit i is set if node Replicas[i] has not opened its replica yet. An
 	// unopened replica can't become the leader.
 	Unopened uint16

@@ -39,6 +39,8 @@ type plan struct {
 	// deferred reports that some changes were postponed until the planned changes complete.
 	deferred bool
 	problems []Problem
+
+	overloads []Overload
 }
 
 // Plan returns the changes whose benefit exceeds their cost, best first. deferred reports that
@@ -70,6 +72,7 @@ func newPlan(now int64, c *Cluster) *plan {
 func (p *plan) decide() (decisions []Decision, deferred bool) {
 	p.balanceLoad()
 	p.adviseSplits(false)
+	p.diagnoseOverloads()
 	p.moves, p.transfers = nil, nil
 	p.balanceLeaderCounts()
 	if !p.cluster.IgnoreLoad && !p.deferred {

@@ -62,6 +62,6 @@ func (p *plan) assessment() *Assessment {
 	return &Assessment{plan{
 		objective: p.objective, nodes: p.nodes, meanReplicas: p.meanReplicas, meanMB: p.meanMB, hotAndColdNodes: p.hotAndColdNodes,
 		cluster: &Cluster{Nodes: p.cluster.Nodes, WriteWeight: p.cluster.WriteWeight, LeadWeight: p.cluster.LeadWeight},
-		limits:  p.limits, constraints: p.constraints, problems: p.problems, idle: p.idle,
+		limits:  p.limits, constraints: p.constraints, problems: p.problems, idle: p.idle, overloads: p.overloads,
 	}}
 }
