@@ -25,6 +25,8 @@ const (
 	OperatorControlsVersion = 4
 	// SplitsVersion is the command version from which splits can be approved or automatic.
 	SplitsVersion = 4
+	// PolicyRetryVersion is the command version that introduced PolicySetting.Retry.
+	PolicyRetryVersion = 5
 	// MaxOpen is the maximum number of unfinished decisions. New decisions beyond it are dropped.
 	MaxOpen = 1000
 	// MaxProposed is the number of open decisions at which new proposals are dropped. The remaining

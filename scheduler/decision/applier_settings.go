@@ -46,6 +46,9 @@ func minVersionForConfigure(cmd *storagepb.ConfigureScheduler) uint32 {
 			return catalog.TableIdentityMinVersion
 		}
 	case *storagepb.ConfigureScheduler_Policy:
+		if change.Policy.GetRetry() != nil {
+			return PolicyRetryVersion
+		}
 		if change.Policy.GetSetBack() {
 			return OperatorControlsVersion
 		}
@@ -118,11 +121,20 @@ func setMode(s *metasrvpb.SchedulerSettings, p *metasrvpb.PolicySetting, cluster
 	case len(p.Reason) > MaxTextBytes:
 		return metasrv.InvalidArgument("policy.reason", "has %d bytes, but can have at most %d", len(p.Reason), MaxTextBytes)
 	}
+	if i := policyIndex(s.Policies, p.Policy); i >= 0 && p.Retry == nil && keepsBackoff(s.Policies[i], p) {
+		p.Retry = s.Policies[i].Retry
+	}
 	s.Policies = slices.DeleteFunc(s.Policies, func(old *metasrvpb.PolicySetting) bool { return old.Policy == p.Policy })
 	if p.Mode != metasrvpb.PolicyMode_POLICY_MODE_UNSPECIFIED {
 		s.Policies = append(s.Policies, p)
 	}
 	return nil
+}
+
+// keepsBackoff reports whether next is a setback, or only confirms the mode "auto". Any other
+// change is a person's choice, and resets the backoff.
+func keepsBackoff(old, next *metasrvpb.PolicySetting) bool {
+	return next.SetBack || old.Mode == metasrvpb.PolicyMode_POLICY_MODE_AUTO && next.Mode == old.Mode
 }
 
 func setLimits(s *metasrvpb.SchedulerSettings, l *metasrvpb.SchedulerLimits) error {

@@ -671,7 +671,10 @@ type PolicySetting struct {
 	// Why the policy has this mode (human-readable).
 	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	// metasrv has set the policy back to advise on its own. Ignored in requests.
-	SetBack       bool `protobuf:"varint,4,opt,name=set_back,json=setBack,proto3" json:"set_back,omitempty"`
+	SetBack bool `protobuf:"varint,4,opt,name=set_back,json=setBack,proto3" json:"set_back,omitempty"`
+	// Unset if metasrv has not set the policy back since a person changed its mode. Ignored in
+	// requests.
+	Retry         *PolicyRetry `protobuf:"bytes,5,opt,name=retry,proto3" json:"retry,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -734,6 +737,78 @@ func (x *PolicySetting) GetSetBack() bool {
 	return false
 }
 
+func (x *PolicySetting) GetRetry() *PolicyRetry {
+	if x != nil {
+		return x.Retry
+	}
+	return nil
+}
+
+// PolicyRetry is the backoff of a policy that metasrv has set back. Times are wall times, in
+// milliseconds since 1970-01-01 UTC.
+type PolicyRetry struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// When the policy returns to auto. 0: no retry is scheduled.
+	NextAtMs int64 `protobuf:"varint,1,opt,name=next_at_ms,json=nextAtMs,proto3" json:"next_at_ms,omitempty"`
+	// When the policy last returned to auto. 0: never.
+	LastAtMs int64 `protobuf:"varint,2,opt,name=last_at_ms,json=lastAtMs,proto3" json:"last_at_ms,omitempty"`
+	// Length of the latest backoff.
+	BackoffMs     uint64 `protobuf:"varint,3,opt,name=backoff_ms,json=backoffMs,proto3" json:"backoff_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PolicyRetry) Reset() {
+	*x = PolicyRetry{}
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PolicyRetry) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PolicyRetry) ProtoMessage() {}
+
+func (x *PolicyRetry) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PolicyRetry.ProtoReflect.Descriptor instead.
+func (*PolicyRetry) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *PolicyRetry) GetNextAtMs() int64 {
+	if x != nil {
+		return x.NextAtMs
+	}
+	return 0
+}
+
+func (x *PolicyRetry) GetLastAtMs() int64 {
+	if x != nil {
+		return x.LastAtMs
+	}
+	return 0
+}
+
+func (x *PolicyRetry) GetBackoffMs() uint64 {
+	if x != nil {
+		return x.BackoffMs
+	}
+	return 0
+}
+
 // TimeWindow is a part of the day.
 type TimeWindow struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -748,7 +823,7 @@ type TimeWindow struct {
 
 func (x *TimeWindow) Reset() {
 	*x = TimeWindow{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[3]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -760,7 +835,7 @@ func (x *TimeWindow) String() string {
 func (*TimeWindow) ProtoMessage() {}
 
 func (x *TimeWindow) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[3]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -773,7 +848,7 @@ func (x *TimeWindow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimeWindow.ProtoReflect.Descriptor instead.
 func (*TimeWindow) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{3}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *TimeWindow) GetBeginMinute() uint32 {
@@ -822,7 +897,7 @@ type PlacementRule struct {
 
 func (x *PlacementRule) Reset() {
 	*x = PlacementRule{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[4]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -834,7 +909,7 @@ func (x *PlacementRule) String() string {
 func (*PlacementRule) ProtoMessage() {}
 
 func (x *PlacementRule) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[4]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -847,7 +922,7 @@ func (x *PlacementRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementRule.ProtoReflect.Descriptor instead.
 func (*PlacementRule) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{4}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *PlacementRule) GetName() string {
@@ -956,7 +1031,7 @@ type Decision struct {
 
 func (x *Decision) Reset() {
 	*x = Decision{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[5]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -968,7 +1043,7 @@ func (x *Decision) String() string {
 func (*Decision) ProtoMessage() {}
 
 func (x *Decision) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[5]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -981,7 +1056,7 @@ func (x *Decision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Decision.ProtoReflect.Descriptor instead.
 func (*Decision) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{5}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Decision) GetDecisionId() uint64 {
@@ -1195,7 +1270,7 @@ type Alternative struct {
 
 func (x *Alternative) Reset() {
 	*x = Alternative{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[6]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1207,7 +1282,7 @@ func (x *Alternative) String() string {
 func (*Alternative) ProtoMessage() {}
 
 func (x *Alternative) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[6]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1220,7 +1295,7 @@ func (x *Alternative) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alternative.ProtoReflect.Descriptor instead.
 func (*Alternative) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{6}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Alternative) GetKind() DecisionKind {
@@ -1272,7 +1347,7 @@ type LoadBalance struct {
 
 func (x *LoadBalance) Reset() {
 	*x = LoadBalance{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[7]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1284,7 +1359,7 @@ func (x *LoadBalance) String() string {
 func (*LoadBalance) ProtoMessage() {}
 
 func (x *LoadBalance) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[7]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1297,7 +1372,7 @@ func (x *LoadBalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadBalance.ProtoReflect.Descriptor instead.
 func (*LoadBalance) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{7}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *LoadBalance) GetFromUtilisation() float64 {
@@ -1349,14 +1424,17 @@ type PolicyStatus struct {
 	Failed   uint32 `protobuf:"varint,10,opt,name=failed,proto3" json:"failed,omitempty"`
 	Admitted uint32 `protobuf:"varint,11,opt,name=admitted,proto3" json:"admitted,omitempty"`
 	// metasrv has set the policy back to advise on its own.
-	SetBack       bool `protobuf:"varint,12,opt,name=set_back,json=setBack,proto3" json:"set_back,omitempty"`
+	SetBack bool `protobuf:"varint,12,opt,name=set_back,json=setBack,proto3" json:"set_back,omitempty"`
+	// Wall time at which a policy that was set back returns to auto, in milliseconds since
+	// 1970-01-01 UTC. 0: no retry is scheduled.
+	RetryAtMs     int64 `protobuf:"varint,13,opt,name=retry_at_ms,json=retryAtMs,proto3" json:"retry_at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PolicyStatus) Reset() {
 	*x = PolicyStatus{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[8]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1368,7 +1446,7 @@ func (x *PolicyStatus) String() string {
 func (*PolicyStatus) ProtoMessage() {}
 
 func (x *PolicyStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[8]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1381,7 +1459,7 @@ func (x *PolicyStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyStatus.ProtoReflect.Descriptor instead.
 func (*PolicyStatus) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{8}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PolicyStatus) GetPolicy() SchedulerPolicy {
@@ -1468,6 +1546,13 @@ func (x *PolicyStatus) GetSetBack() bool {
 	return false
 }
 
+func (x *PolicyStatus) GetRetryAtMs() int64 {
+	if x != nil {
+		return x.RetryAtMs
+	}
+	return 0
+}
+
 type GetSchedulerRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Header        *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
@@ -1477,7 +1562,7 @@ type GetSchedulerRequest struct {
 
 func (x *GetSchedulerRequest) Reset() {
 	*x = GetSchedulerRequest{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[9]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1489,7 +1574,7 @@ func (x *GetSchedulerRequest) String() string {
 func (*GetSchedulerRequest) ProtoMessage() {}
 
 func (x *GetSchedulerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[9]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1502,7 +1587,7 @@ func (x *GetSchedulerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSchedulerRequest.ProtoReflect.Descriptor instead.
 func (*GetSchedulerRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{9}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GetSchedulerRequest) GetHeader() *RequestHeader {
@@ -1526,7 +1611,7 @@ type GetSchedulerResponse struct {
 
 func (x *GetSchedulerResponse) Reset() {
 	*x = GetSchedulerResponse{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[10]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1538,7 +1623,7 @@ func (x *GetSchedulerResponse) String() string {
 func (*GetSchedulerResponse) ProtoMessage() {}
 
 func (x *GetSchedulerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[10]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1551,7 +1636,7 @@ func (x *GetSchedulerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSchedulerResponse.ProtoReflect.Descriptor instead.
 func (*GetSchedulerResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{10}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GetSchedulerResponse) GetHeader() *ResponseHeader {
@@ -1603,7 +1688,7 @@ type ConfigureSchedulerRequest struct {
 
 func (x *ConfigureSchedulerRequest) Reset() {
 	*x = ConfigureSchedulerRequest{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[11]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1615,7 +1700,7 @@ func (x *ConfigureSchedulerRequest) String() string {
 func (*ConfigureSchedulerRequest) ProtoMessage() {}
 
 func (x *ConfigureSchedulerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[11]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1628,7 +1713,7 @@ func (x *ConfigureSchedulerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureSchedulerRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureSchedulerRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{11}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ConfigureSchedulerRequest) GetHeader() *RequestHeader {
@@ -1810,7 +1895,7 @@ type SchedulerLimits struct {
 
 func (x *SchedulerLimits) Reset() {
 	*x = SchedulerLimits{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[12]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1822,7 +1907,7 @@ func (x *SchedulerLimits) String() string {
 func (*SchedulerLimits) ProtoMessage() {}
 
 func (x *SchedulerLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[12]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1835,7 +1920,7 @@ func (x *SchedulerLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchedulerLimits.ProtoReflect.Descriptor instead.
 func (*SchedulerLimits) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{12}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SchedulerLimits) GetCopiesPerNode() uint32 {
@@ -1934,7 +2019,7 @@ type TimeWindows struct {
 
 func (x *TimeWindows) Reset() {
 	*x = TimeWindows{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[13]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1946,7 +2031,7 @@ func (x *TimeWindows) String() string {
 func (*TimeWindows) ProtoMessage() {}
 
 func (x *TimeWindows) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[13]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1959,7 +2044,7 @@ func (x *TimeWindows) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimeWindows.ProtoReflect.Descriptor instead.
 func (*TimeWindows) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{13}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *TimeWindows) GetWindows() []*TimeWindow {
@@ -1986,7 +2071,7 @@ type ConfigureSchedulerResponse struct {
 
 func (x *ConfigureSchedulerResponse) Reset() {
 	*x = ConfigureSchedulerResponse{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[14]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1998,7 +2083,7 @@ func (x *ConfigureSchedulerResponse) String() string {
 func (*ConfigureSchedulerResponse) ProtoMessage() {}
 
 func (x *ConfigureSchedulerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[14]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2011,7 +2096,7 @@ func (x *ConfigureSchedulerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureSchedulerResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureSchedulerResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{14}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ConfigureSchedulerResponse) GetHeader() *ResponseHeader {
@@ -2046,7 +2131,7 @@ type ListDecisionsRequest struct {
 
 func (x *ListDecisionsRequest) Reset() {
 	*x = ListDecisionsRequest{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[15]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2058,7 +2143,7 @@ func (x *ListDecisionsRequest) String() string {
 func (*ListDecisionsRequest) ProtoMessage() {}
 
 func (x *ListDecisionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[15]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2071,7 +2156,7 @@ func (x *ListDecisionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDecisionsRequest.ProtoReflect.Descriptor instead.
 func (*ListDecisionsRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{15}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListDecisionsRequest) GetHeader() *RequestHeader {
@@ -2137,7 +2222,7 @@ type ListDecisionsResponse struct {
 
 func (x *ListDecisionsResponse) Reset() {
 	*x = ListDecisionsResponse{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[16]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2149,7 +2234,7 @@ func (x *ListDecisionsResponse) String() string {
 func (*ListDecisionsResponse) ProtoMessage() {}
 
 func (x *ListDecisionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[16]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2162,7 +2247,7 @@ func (x *ListDecisionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDecisionsResponse.ProtoReflect.Descriptor instead.
 func (*ListDecisionsResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{16}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListDecisionsResponse) GetHeader() *ResponseHeader {
@@ -2196,7 +2281,7 @@ type GetDecisionRequest struct {
 
 func (x *GetDecisionRequest) Reset() {
 	*x = GetDecisionRequest{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[17]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2208,7 +2293,7 @@ func (x *GetDecisionRequest) String() string {
 func (*GetDecisionRequest) ProtoMessage() {}
 
 func (x *GetDecisionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[17]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2221,7 +2306,7 @@ func (x *GetDecisionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetDecisionRequest.ProtoReflect.Descriptor instead.
 func (*GetDecisionRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{17}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GetDecisionRequest) GetHeader() *RequestHeader {
@@ -2248,7 +2333,7 @@ type GetDecisionResponse struct {
 
 func (x *GetDecisionResponse) Reset() {
 	*x = GetDecisionResponse{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[18]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2260,7 +2345,7 @@ func (x *GetDecisionResponse) String() string {
 func (*GetDecisionResponse) ProtoMessage() {}
 
 func (x *GetDecisionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[18]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2273,7 +2358,7 @@ func (x *GetDecisionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetDecisionResponse.ProtoReflect.Descriptor instead.
 func (*GetDecisionResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{18}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *GetDecisionResponse) GetHeader() *ResponseHeader {
@@ -2305,7 +2390,7 @@ type ReviewDecisionRequest struct {
 
 func (x *ReviewDecisionRequest) Reset() {
 	*x = ReviewDecisionRequest{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[19]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2317,7 +2402,7 @@ func (x *ReviewDecisionRequest) String() string {
 func (*ReviewDecisionRequest) ProtoMessage() {}
 
 func (x *ReviewDecisionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[19]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2330,7 +2415,7 @@ func (x *ReviewDecisionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewDecisionRequest.ProtoReflect.Descriptor instead.
 func (*ReviewDecisionRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{19}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ReviewDecisionRequest) GetHeader() *RequestHeader {
@@ -2378,7 +2463,7 @@ type ReviewDecisionResponse struct {
 
 func (x *ReviewDecisionResponse) Reset() {
 	*x = ReviewDecisionResponse{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[20]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2390,7 +2475,7 @@ func (x *ReviewDecisionResponse) String() string {
 func (*ReviewDecisionResponse) ProtoMessage() {}
 
 func (x *ReviewDecisionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[20]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2403,7 +2488,7 @@ func (x *ReviewDecisionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewDecisionResponse.ProtoReflect.Descriptor instead.
 func (*ReviewDecisionResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{20}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ReviewDecisionResponse) GetHeader() *ResponseHeader {
@@ -2434,7 +2519,7 @@ type ReportDecisionRequest struct {
 
 func (x *ReportDecisionRequest) Reset() {
 	*x = ReportDecisionRequest{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[21]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2446,7 +2531,7 @@ func (x *ReportDecisionRequest) String() string {
 func (*ReportDecisionRequest) ProtoMessage() {}
 
 func (x *ReportDecisionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[21]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2459,7 +2544,7 @@ func (x *ReportDecisionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDecisionRequest.ProtoReflect.Descriptor instead.
 func (*ReportDecisionRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{21}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ReportDecisionRequest) GetHeader() *RequestHeader {
@@ -2507,7 +2592,7 @@ type ReportDecisionResponse struct {
 
 func (x *ReportDecisionResponse) Reset() {
 	*x = ReportDecisionResponse{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[22]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2519,7 +2604,7 @@ func (x *ReportDecisionResponse) String() string {
 func (*ReportDecisionResponse) ProtoMessage() {}
 
 func (x *ReportDecisionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[22]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2532,7 +2617,7 @@ func (x *ReportDecisionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDecisionResponse.ProtoReflect.Descriptor instead.
 func (*ReportDecisionResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{22}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ReportDecisionResponse) GetHeader() *ResponseHeader {
@@ -2559,7 +2644,7 @@ type ExplainRegionRequest struct {
 
 func (x *ExplainRegionRequest) Reset() {
 	*x = ExplainRegionRequest{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[23]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2571,7 +2656,7 @@ func (x *ExplainRegionRequest) String() string {
 func (*ExplainRegionRequest) ProtoMessage() {}
 
 func (x *ExplainRegionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[23]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2584,7 +2669,7 @@ func (x *ExplainRegionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRegionRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRegionRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{23}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ExplainRegionRequest) GetHeader() *RequestHeader {
@@ -2618,7 +2703,7 @@ type ExplainRegionResponse struct {
 
 func (x *ExplainRegionResponse) Reset() {
 	*x = ExplainRegionResponse{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[24]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2630,7 +2715,7 @@ func (x *ExplainRegionResponse) String() string {
 func (*ExplainRegionResponse) ProtoMessage() {}
 
 func (x *ExplainRegionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[24]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2643,7 +2728,7 @@ func (x *ExplainRegionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRegionResponse.ProtoReflect.Descriptor instead.
 func (*ExplainRegionResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{24}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ExplainRegionResponse) GetHeader() *ResponseHeader {
@@ -2697,7 +2782,7 @@ type ReplicaExplanation struct {
 
 func (x *ReplicaExplanation) Reset() {
 	*x = ReplicaExplanation{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[25]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2709,7 +2794,7 @@ func (x *ReplicaExplanation) String() string {
 func (*ReplicaExplanation) ProtoMessage() {}
 
 func (x *ReplicaExplanation) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[25]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2722,7 +2807,7 @@ func (x *ReplicaExplanation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaExplanation.ProtoReflect.Descriptor instead.
 func (*ReplicaExplanation) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{25}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ReplicaExplanation) GetReplicaId() uint64 {
@@ -2791,12 +2876,20 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\bsince_ms\x18\x01 \x01(\x03R\asinceMs\x12\x1f\n" +
 	"\vduration_ms\x18\x02 \x01(\x04R\n" +
 	"durationMs\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xa3\x01\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xd2\x01\n" +
 	"\rPolicySetting\x123\n" +
 	"\x06policy\x18\x01 \x01(\x0e2\x1b.metasrv.v1.SchedulerPolicyR\x06policy\x12*\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x16.metasrv.v1.PolicyModeR\x04mode\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x19\n" +
-	"\bset_back\x18\x04 \x01(\bR\asetBack\"j\n" +
+	"\bset_back\x18\x04 \x01(\bR\asetBack\x12-\n" +
+	"\x05retry\x18\x05 \x01(\v2\x17.metasrv.v1.PolicyRetryR\x05retry\"h\n" +
+	"\vPolicyRetry\x12\x1c\n" +
+	"\n" +
+	"next_at_ms\x18\x01 \x01(\x03R\bnextAtMs\x12\x1c\n" +
+	"\n" +
+	"last_at_ms\x18\x02 \x01(\x03R\blastAtMs\x12\x1d\n" +
+	"\n" +
+	"backoff_ms\x18\x03 \x01(\x04R\tbackoffMs\"j\n" +
 	"\n" +
 	"TimeWindow\x12!\n" +
 	"\fbegin_minute\x18\x01 \x01(\rR\vbeginMinute\x12\x1d\n" +
@@ -2865,7 +2958,7 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\x10from_utilisation\x18\x01 \x01(\x01R\x0ffromUtilisation\x12%\n" +
 	"\x0eto_utilisation\x18\x02 \x01(\x01R\rtoUtilisation\x12)\n" +
 	"\x10mean_utilisation\x18\x03 \x01(\x01R\x0fmeanUtilisation\x12\x16\n" +
-	"\x06spread\x18\x04 \x01(\x01R\x06spread\"\xf9\x02\n" +
+	"\x06spread\x18\x04 \x01(\x01R\x06spread\"\x99\x03\n" +
 	"\fPolicyStatus\x123\n" +
 	"\x06policy\x18\x01 \x01(\x0e2\x1b.metasrv.v1.SchedulerPolicyR\x06policy\x12*\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x16.metasrv.v1.PolicyModeR\x04mode\x12\x16\n" +
@@ -2879,7 +2972,8 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\x06failed\x18\n" +
 	" \x01(\rR\x06failed\x12\x1a\n" +
 	"\badmitted\x18\v \x01(\rR\badmitted\x12\x19\n" +
-	"\bset_back\x18\f \x01(\bR\asetBack\"H\n" +
+	"\bset_back\x18\f \x01(\bR\asetBack\x12\x1e\n" +
+	"\vretry_at_ms\x18\r \x01(\x03R\tretryAtMs\"H\n" +
 	"\x13GetSchedulerRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xee\x01\n" +
 	"\x14GetSchedulerResponse\x122\n" +
@@ -3058,7 +3152,7 @@ func file_metasrv_v1_scheduler_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_v1_scheduler_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_metasrv_v1_scheduler_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_metasrv_v1_scheduler_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_metasrv_v1_scheduler_proto_goTypes = []any{
 	(SchedulerPolicy)(0),               // 0: metasrv.v1.SchedulerPolicy
 	(PolicyMode)(0),                    // 1: metasrv.v1.PolicyMode
@@ -3069,112 +3163,114 @@ var file_metasrv_v1_scheduler_proto_goTypes = []any{
 	(*SchedulerSettings)(nil),          // 6: metasrv.v1.SchedulerSettings
 	(*SchedulerPause)(nil),             // 7: metasrv.v1.SchedulerPause
 	(*PolicySetting)(nil),              // 8: metasrv.v1.PolicySetting
-	(*TimeWindow)(nil),                 // 9: metasrv.v1.TimeWindow
-	(*PlacementRule)(nil),              // 10: metasrv.v1.PlacementRule
-	(*Decision)(nil),                   // 11: metasrv.v1.Decision
-	(*Alternative)(nil),                // 12: metasrv.v1.Alternative
-	(*LoadBalance)(nil),                // 13: metasrv.v1.LoadBalance
-	(*PolicyStatus)(nil),               // 14: metasrv.v1.PolicyStatus
-	(*GetSchedulerRequest)(nil),        // 15: metasrv.v1.GetSchedulerRequest
-	(*GetSchedulerResponse)(nil),       // 16: metasrv.v1.GetSchedulerResponse
-	(*ConfigureSchedulerRequest)(nil),  // 17: metasrv.v1.ConfigureSchedulerRequest
-	(*SchedulerLimits)(nil),            // 18: metasrv.v1.SchedulerLimits
-	(*TimeWindows)(nil),                // 19: metasrv.v1.TimeWindows
-	(*ConfigureSchedulerResponse)(nil), // 20: metasrv.v1.ConfigureSchedulerResponse
-	(*ListDecisionsRequest)(nil),       // 21: metasrv.v1.ListDecisionsRequest
-	(*ListDecisionsResponse)(nil),      // 22: metasrv.v1.ListDecisionsResponse
-	(*GetDecisionRequest)(nil),         // 23: metasrv.v1.GetDecisionRequest
-	(*GetDecisionResponse)(nil),        // 24: metasrv.v1.GetDecisionResponse
-	(*ReviewDecisionRequest)(nil),      // 25: metasrv.v1.ReviewDecisionRequest
-	(*ReviewDecisionResponse)(nil),     // 26: metasrv.v1.ReviewDecisionResponse
-	(*ReportDecisionRequest)(nil),      // 27: metasrv.v1.ReportDecisionRequest
-	(*ReportDecisionResponse)(nil),     // 28: metasrv.v1.ReportDecisionResponse
-	(*ExplainRegionRequest)(nil),       // 29: metasrv.v1.ExplainRegionRequest
-	(*ExplainRegionResponse)(nil),      // 30: metasrv.v1.ExplainRegionResponse
-	(*ReplicaExplanation)(nil),         // 31: metasrv.v1.ReplicaExplanation
-	nil,                                // 32: metasrv.v1.PlacementRule.RequireEntry
-	nil,                                // 33: metasrv.v1.PlacementRule.ForbidEntry
-	(*TableName)(nil),                  // 34: metasrv.v1.TableName
-	(*RequestHeader)(nil),              // 35: metasrv.v1.RequestHeader
-	(*ResponseHeader)(nil),             // 36: metasrv.v1.ResponseHeader
+	(*PolicyRetry)(nil),                // 9: metasrv.v1.PolicyRetry
+	(*TimeWindow)(nil),                 // 10: metasrv.v1.TimeWindow
+	(*PlacementRule)(nil),              // 11: metasrv.v1.PlacementRule
+	(*Decision)(nil),                   // 12: metasrv.v1.Decision
+	(*Alternative)(nil),                // 13: metasrv.v1.Alternative
+	(*LoadBalance)(nil),                // 14: metasrv.v1.LoadBalance
+	(*PolicyStatus)(nil),               // 15: metasrv.v1.PolicyStatus
+	(*GetSchedulerRequest)(nil),        // 16: metasrv.v1.GetSchedulerRequest
+	(*GetSchedulerResponse)(nil),       // 17: metasrv.v1.GetSchedulerResponse
+	(*ConfigureSchedulerRequest)(nil),  // 18: metasrv.v1.ConfigureSchedulerRequest
+	(*SchedulerLimits)(nil),            // 19: metasrv.v1.SchedulerLimits
+	(*TimeWindows)(nil),                // 20: metasrv.v1.TimeWindows
+	(*ConfigureSchedulerResponse)(nil), // 21: metasrv.v1.ConfigureSchedulerResponse
+	(*ListDecisionsRequest)(nil),       // 22: metasrv.v1.ListDecisionsRequest
+	(*ListDecisionsResponse)(nil),      // 23: metasrv.v1.ListDecisionsResponse
+	(*GetDecisionRequest)(nil),         // 24: metasrv.v1.GetDecisionRequest
+	(*GetDecisionResponse)(nil),        // 25: metasrv.v1.GetDecisionResponse
+	(*ReviewDecisionRequest)(nil),      // 26: metasrv.v1.ReviewDecisionRequest
+	(*ReviewDecisionResponse)(nil),     // 27: metasrv.v1.ReviewDecisionResponse
+	(*ReportDecisionRequest)(nil),      // 28: metasrv.v1.ReportDecisionRequest
+	(*ReportDecisionResponse)(nil),     // 29: metasrv.v1.ReportDecisionResponse
+	(*ExplainRegionRequest)(nil),       // 30: metasrv.v1.ExplainRegionRequest
+	(*ExplainRegionResponse)(nil),      // 31: metasrv.v1.ExplainRegionResponse
+	(*ReplicaExplanation)(nil),         // 32: metasrv.v1.ReplicaExplanation
+	nil,                                // 33: metasrv.v1.PlacementRule.RequireEntry
+	nil,                                // 34: metasrv.v1.PlacementRule.ForbidEntry
+	(*TableName)(nil),                  // 35: metasrv.v1.TableName
+	(*RequestHeader)(nil),              // 36: metasrv.v1.RequestHeader
+	(*ResponseHeader)(nil),             // 37: metasrv.v1.ResponseHeader
 }
 var file_metasrv_v1_scheduler_proto_depIdxs = []int32{
 	8,  // 0: metasrv.v1.SchedulerSettings.policies:type_name -> metasrv.v1.PolicySetting
-	9,  // 1: metasrv.v1.SchedulerSettings.windows:type_name -> metasrv.v1.TimeWindow
-	10, // 2: metasrv.v1.SchedulerSettings.rules:type_name -> metasrv.v1.PlacementRule
+	10, // 1: metasrv.v1.SchedulerSettings.windows:type_name -> metasrv.v1.TimeWindow
+	11, // 2: metasrv.v1.SchedulerSettings.rules:type_name -> metasrv.v1.PlacementRule
 	7,  // 3: metasrv.v1.SchedulerSettings.pause:type_name -> metasrv.v1.SchedulerPause
-	34, // 4: metasrv.v1.SchedulerSettings.excluded_tables:type_name -> metasrv.v1.TableName
+	35, // 4: metasrv.v1.SchedulerSettings.excluded_tables:type_name -> metasrv.v1.TableName
 	0,  // 5: metasrv.v1.PolicySetting.policy:type_name -> metasrv.v1.SchedulerPolicy
 	1,  // 6: metasrv.v1.PolicySetting.mode:type_name -> metasrv.v1.PolicyMode
-	34, // 7: metasrv.v1.PlacementRule.table_name:type_name -> metasrv.v1.TableName
-	32, // 8: metasrv.v1.PlacementRule.require:type_name -> metasrv.v1.PlacementRule.RequireEntry
-	33, // 9: metasrv.v1.PlacementRule.forbid:type_name -> metasrv.v1.PlacementRule.ForbidEntry
-	0,  // 10: metasrv.v1.Decision.policy:type_name -> metasrv.v1.SchedulerPolicy
-	2,  // 11: metasrv.v1.Decision.kind:type_name -> metasrv.v1.DecisionKind
-	3,  // 12: metasrv.v1.Decision.state:type_name -> metasrv.v1.DecisionState
-	34, // 13: metasrv.v1.Decision.table_name:type_name -> metasrv.v1.TableName
-	12, // 14: metasrv.v1.Decision.alternatives:type_name -> metasrv.v1.Alternative
-	13, // 15: metasrv.v1.Decision.before:type_name -> metasrv.v1.LoadBalance
-	13, // 16: metasrv.v1.Decision.expected:type_name -> metasrv.v1.LoadBalance
-	13, // 17: metasrv.v1.Decision.measured:type_name -> metasrv.v1.LoadBalance
-	4,  // 18: metasrv.v1.Decision.cause:type_name -> metasrv.v1.AdviceCause
-	2,  // 19: metasrv.v1.Alternative.kind:type_name -> metasrv.v1.DecisionKind
-	0,  // 20: metasrv.v1.PolicyStatus.policy:type_name -> metasrv.v1.SchedulerPolicy
-	1,  // 21: metasrv.v1.PolicyStatus.mode:type_name -> metasrv.v1.PolicyMode
-	35, // 22: metasrv.v1.GetSchedulerRequest.header:type_name -> metasrv.v1.RequestHeader
-	36, // 23: metasrv.v1.GetSchedulerResponse.header:type_name -> metasrv.v1.ResponseHeader
-	6,  // 24: metasrv.v1.GetSchedulerResponse.settings:type_name -> metasrv.v1.SchedulerSettings
-	14, // 25: metasrv.v1.GetSchedulerResponse.policies:type_name -> metasrv.v1.PolicyStatus
-	13, // 26: metasrv.v1.GetSchedulerResponse.balance:type_name -> metasrv.v1.LoadBalance
-	35, // 27: metasrv.v1.ConfigureSchedulerRequest.header:type_name -> metasrv.v1.RequestHeader
-	8,  // 28: metasrv.v1.ConfigureSchedulerRequest.policy:type_name -> metasrv.v1.PolicySetting
-	18, // 29: metasrv.v1.ConfigureSchedulerRequest.limits:type_name -> metasrv.v1.SchedulerLimits
-	19, // 30: metasrv.v1.ConfigureSchedulerRequest.windows:type_name -> metasrv.v1.TimeWindows
-	10, // 31: metasrv.v1.ConfigureSchedulerRequest.rule:type_name -> metasrv.v1.PlacementRule
-	7,  // 32: metasrv.v1.ConfigureSchedulerRequest.pause:type_name -> metasrv.v1.SchedulerPause
-	34, // 33: metasrv.v1.ConfigureSchedulerRequest.exclude_table:type_name -> metasrv.v1.TableName
-	34, // 34: metasrv.v1.ConfigureSchedulerRequest.include_table:type_name -> metasrv.v1.TableName
-	9,  // 35: metasrv.v1.TimeWindows.windows:type_name -> metasrv.v1.TimeWindow
-	36, // 36: metasrv.v1.ConfigureSchedulerResponse.header:type_name -> metasrv.v1.ResponseHeader
-	6,  // 37: metasrv.v1.ConfigureSchedulerResponse.settings:type_name -> metasrv.v1.SchedulerSettings
-	35, // 38: metasrv.v1.ListDecisionsRequest.header:type_name -> metasrv.v1.RequestHeader
-	0,  // 39: metasrv.v1.ListDecisionsRequest.policy:type_name -> metasrv.v1.SchedulerPolicy
-	3,  // 40: metasrv.v1.ListDecisionsRequest.state:type_name -> metasrv.v1.DecisionState
-	36, // 41: metasrv.v1.ListDecisionsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	11, // 42: metasrv.v1.ListDecisionsResponse.decisions:type_name -> metasrv.v1.Decision
-	35, // 43: metasrv.v1.GetDecisionRequest.header:type_name -> metasrv.v1.RequestHeader
-	36, // 44: metasrv.v1.GetDecisionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	11, // 45: metasrv.v1.GetDecisionResponse.decision:type_name -> metasrv.v1.Decision
-	35, // 46: metasrv.v1.ReviewDecisionRequest.header:type_name -> metasrv.v1.RequestHeader
-	36, // 47: metasrv.v1.ReviewDecisionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	11, // 48: metasrv.v1.ReviewDecisionResponse.decision:type_name -> metasrv.v1.Decision
-	35, // 49: metasrv.v1.ReportDecisionRequest.header:type_name -> metasrv.v1.RequestHeader
-	5,  // 50: metasrv.v1.ReportDecisionRequest.outcome:type_name -> metasrv.v1.DecisionOutcome
-	36, // 51: metasrv.v1.ReportDecisionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	11, // 52: metasrv.v1.ReportDecisionResponse.decision:type_name -> metasrv.v1.Decision
-	35, // 53: metasrv.v1.ExplainRegionRequest.header:type_name -> metasrv.v1.RequestHeader
-	36, // 54: metasrv.v1.ExplainRegionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	31, // 55: metasrv.v1.ExplainRegionResponse.replicas:type_name -> metasrv.v1.ReplicaExplanation
-	11, // 56: metasrv.v1.ExplainRegionResponse.decisions:type_name -> metasrv.v1.Decision
-	15, // 57: metasrv.v1.Scheduler.GetScheduler:input_type -> metasrv.v1.GetSchedulerRequest
-	17, // 58: metasrv.v1.Scheduler.ConfigureScheduler:input_type -> metasrv.v1.ConfigureSchedulerRequest
-	21, // 59: metasrv.v1.Scheduler.ListDecisions:input_type -> metasrv.v1.ListDecisionsRequest
-	23, // 60: metasrv.v1.Scheduler.GetDecision:input_type -> metasrv.v1.GetDecisionRequest
-	25, // 61: metasrv.v1.Scheduler.ReviewDecision:input_type -> metasrv.v1.ReviewDecisionRequest
-	27, // 62: metasrv.v1.Scheduler.ReportDecision:input_type -> metasrv.v1.ReportDecisionRequest
-	29, // 63: metasrv.v1.Scheduler.ExplainRegion:input_type -> metasrv.v1.ExplainRegionRequest
-	16, // 64: metasrv.v1.Scheduler.GetScheduler:output_type -> metasrv.v1.GetSchedulerResponse
-	20, // 65: metasrv.v1.Scheduler.ConfigureScheduler:output_type -> metasrv.v1.ConfigureSchedulerResponse
-	22, // 66: metasrv.v1.Scheduler.ListDecisions:output_type -> metasrv.v1.ListDecisionsResponse
-	24, // 67: metasrv.v1.Scheduler.GetDecision:output_type -> metasrv.v1.GetDecisionResponse
-	26, // 68: metasrv.v1.Scheduler.ReviewDecision:output_type -> metasrv.v1.ReviewDecisionResponse
-	28, // 69: metasrv.v1.Scheduler.ReportDecision:output_type -> metasrv.v1.ReportDecisionResponse
-	30, // 70: metasrv.v1.Scheduler.ExplainRegion:output_type -> metasrv.v1.ExplainRegionResponse
-	64, // [64:71] is the sub-list for method output_type
-	57, // [57:64] is the sub-list for method input_type
-	57, // [57:57] is the sub-list for extension type_name
-	57, // [57:57] is the sub-list for extension extendee
-	0,  // [0:57] is the sub-list for field type_name
+	9,  // 7: metasrv.v1.PolicySetting.retry:type_name -> metasrv.v1.PolicyRetry
+	35, // 8: metasrv.v1.PlacementRule.table_name:type_name -> metasrv.v1.TableName
+	33, // 9: metasrv.v1.PlacementRule.require:type_name -> metasrv.v1.PlacementRule.RequireEntry
+	34, // 10: metasrv.v1.PlacementRule.forbid:type_name -> metasrv.v1.PlacementRule.ForbidEntry
+	0,  // 11: metasrv.v1.Decision.policy:type_name -> metasrv.v1.SchedulerPolicy
+	2,  // 12: metasrv.v1.Decision.kind:type_name -> metasrv.v1.DecisionKind
+	3,  // 13: metasrv.v1.Decision.state:type_name -> metasrv.v1.DecisionState
+	35, // 14: metasrv.v1.Decision.table_name:type_name -> metasrv.v1.TableName
+	13, // 15: metasrv.v1.Decision.alternatives:type_name -> metasrv.v1.Alternative
+	14, // 16: metasrv.v1.Decision.before:type_name -> metasrv.v1.LoadBalance
+	14, // 17: metasrv.v1.Decision.expected:type_name -> metasrv.v1.LoadBalance
+	14, // 18: metasrv.v1.Decision.measured:type_name -> metasrv.v1.LoadBalance
+	4,  // 19: metasrv.v1.Decision.cause:type_name -> metasrv.v1.AdviceCause
+	2,  // 20: metasrv.v1.Alternative.kind:type_name -> metasrv.v1.DecisionKind
+	0,  // 21: metasrv.v1.PolicyStatus.policy:type_name -> metasrv.v1.SchedulerPolicy
+	1,  // 22: metasrv.v1.PolicyStatus.mode:type_name -> metasrv.v1.PolicyMode
+	36, // 23: metasrv.v1.GetSchedulerRequest.header:type_name -> metasrv.v1.RequestHeader
+	37, // 24: metasrv.v1.GetSchedulerResponse.header:type_name -> metasrv.v1.ResponseHeader
+	6,  // 25: metasrv.v1.GetSchedulerResponse.settings:type_name -> metasrv.v1.SchedulerSettings
+	15, // 26: metasrv.v1.GetSchedulerResponse.policies:type_name -> metasrv.v1.PolicyStatus
+	14, // 27: metasrv.v1.GetSchedulerResponse.balance:type_name -> metasrv.v1.LoadBalance
+	36, // 28: metasrv.v1.ConfigureSchedulerRequest.header:type_name -> metasrv.v1.RequestHeader
+	8,  // 29: metasrv.v1.ConfigureSchedulerRequest.policy:type_name -> metasrv.v1.PolicySetting
+	19, // 30: metasrv.v1.ConfigureSchedulerRequest.limits:type_name -> metasrv.v1.SchedulerLimits
+	20, // 31: metasrv.v1.ConfigureSchedulerRequest.windows:type_name -> metasrv.v1.TimeWindows
+	11, // 32: metasrv.v1.ConfigureSchedulerRequest.rule:type_name -> metasrv.v1.PlacementRule
+	7,  // 33: metasrv.v1.ConfigureSchedulerRequest.pause:type_name -> metasrv.v1.SchedulerPause
+	35, // 34: metasrv.v1.ConfigureSchedulerRequest.exclude_table:type_name -> metasrv.v1.TableName
+	35, // 35: metasrv.v1.ConfigureSchedulerRequest.include_table:type_name -> metasrv.v1.TableName
+	10, // 36: metasrv.v1.TimeWindows.windows:type_name -> metasrv.v1.TimeWindow
+	37, // 37: metasrv.v1.ConfigureSchedulerResponse.header:type_name -> metasrv.v1.ResponseHeader
+	6,  // 38: metasrv.v1.ConfigureSchedulerResponse.settings:type_name -> metasrv.v1.SchedulerSettings
+	36, // 39: metasrv.v1.ListDecisionsRequest.header:type_name -> metasrv.v1.RequestHeader
+	0,  // 40: metasrv.v1.ListDecisionsRequest.policy:type_name -> metasrv.v1.SchedulerPolicy
+	3,  // 41: metasrv.v1.ListDecisionsRequest.state:type_name -> metasrv.v1.DecisionState
+	37, // 42: metasrv.v1.ListDecisionsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	12, // 43: metasrv.v1.ListDecisionsResponse.decisions:type_name -> metasrv.v1.Decision
+	36, // 44: metasrv.v1.GetDecisionRequest.header:type_name -> metasrv.v1.RequestHeader
+	37, // 45: metasrv.v1.GetDecisionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	12, // 46: metasrv.v1.GetDecisionResponse.decision:type_name -> metasrv.v1.Decision
+	36, // 47: metasrv.v1.ReviewDecisionRequest.header:type_name -> metasrv.v1.RequestHeader
+	37, // 48: metasrv.v1.ReviewDecisionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	12, // 49: metasrv.v1.ReviewDecisionResponse.decision:type_name -> metasrv.v1.Decision
+	36, // 50: metasrv.v1.ReportDecisionRequest.header:type_name -> metasrv.v1.RequestHeader
+	5,  // 51: metasrv.v1.ReportDecisionRequest.outcome:type_name -> metasrv.v1.DecisionOutcome
+	37, // 52: metasrv.v1.ReportDecisionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	12, // 53: metasrv.v1.ReportDecisionResponse.decision:type_name -> metasrv.v1.Decision
+	36, // 54: metasrv.v1.ExplainRegionRequest.header:type_name -> metasrv.v1.RequestHeader
+	37, // 55: metasrv.v1.ExplainRegionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	32, // 56: metasrv.v1.ExplainRegionResponse.replicas:type_name -> metasrv.v1.ReplicaExplanation
+	12, // 57: metasrv.v1.ExplainRegionResponse.decisions:type_name -> metasrv.v1.Decision
+	16, // 58: metasrv.v1.Scheduler.GetScheduler:input_type -> metasrv.v1.GetSchedulerRequest
+	18, // 59: metasrv.v1.Scheduler.ConfigureScheduler:input_type -> metasrv.v1.ConfigureSchedulerRequest
+	22, // 60: metasrv.v1.Scheduler.ListDecisions:input_type -> metasrv.v1.ListDecisionsRequest
+	24, // 61: metasrv.v1.Scheduler.GetDecision:input_type -> metasrv.v1.GetDecisionRequest
+	26, // 62: metasrv.v1.Scheduler.ReviewDecision:input_type -> metasrv.v1.ReviewDecisionRequest
+	28, // 63: metasrv.v1.Scheduler.ReportDecision:input_type -> metasrv.v1.ReportDecisionRequest
+	30, // 64: metasrv.v1.Scheduler.ExplainRegion:input_type -> metasrv.v1.ExplainRegionRequest
+	17, // 65: metasrv.v1.Scheduler.GetScheduler:output_type -> metasrv.v1.GetSchedulerResponse
+	21, // 66: metasrv.v1.Scheduler.ConfigureScheduler:output_type -> metasrv.v1.ConfigureSchedulerResponse
+	23, // 67: metasrv.v1.Scheduler.ListDecisions:output_type -> metasrv.v1.ListDecisionsResponse
+	25, // 68: metasrv.v1.Scheduler.GetDecision:output_type -> metasrv.v1.GetDecisionResponse
+	27, // 69: metasrv.v1.Scheduler.ReviewDecision:output_type -> metasrv.v1.ReviewDecisionResponse
+	29, // 70: metasrv.v1.Scheduler.ReportDecision:output_type -> metasrv.v1.ReportDecisionResponse
+	31, // 71: metasrv.v1.Scheduler.ExplainRegion:output_type -> metasrv.v1.ExplainRegionResponse
+	65, // [65:72] is the sub-list for method output_type
+	58, // [58:65] is the sub-list for method input_type
+	58, // [58:58] is the sub-list for extension type_name
+	58, // [58:58] is the sub-list for extension extendee
+	0,  // [0:58] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_scheduler_proto_init() }
@@ -3185,7 +3281,7 @@ func file_metasrv_v1_scheduler_proto_init() {
 	file_metasrv_v1_header_proto_init()
 	file_metasrv_v1_method_spec_proto_init()
 	file_metasrv_v1_table_proto_init()
-	file_metasrv_v1_scheduler_proto_msgTypes[11].OneofWrappers = []any{
+	file_metasrv_v1_scheduler_proto_msgTypes[12].OneofWrappers = []any{
 		(*ConfigureSchedulerRequest_Policy)(nil),
 		(*ConfigureSchedulerRequest_Limits)(nil),
 		(*ConfigureSchedulerRequest_Windows)(nil),
@@ -3196,14 +3292,14 @@ func file_metasrv_v1_scheduler_proto_init() {
 		(*ConfigureSchedulerRequest_ExcludeTable)(nil),
 		(*ConfigureSchedulerRequest_IncludeTable)(nil),
 	}
-	file_metasrv_v1_scheduler_proto_msgTypes[12].OneofWrappers = []any{}
+	file_metasrv_v1_scheduler_proto_msgTypes[13].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_scheduler_proto_rawDesc), len(file_metasrv_v1_scheduler_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   28,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
