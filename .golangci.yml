@@ -327,6 +327,7 @@ linters:
             - github.com/metasrv/metasrv/catalog
             - github.com/metasrv/metasrv/config
             - github.com/metasrv/metasrv/heartbeat
+            - github.com/metasrv/metasrv/internal/health
             - github.com/metasrv/metasrv/internal/nodehealth
             - github.com/metasrv/metasrv/internal/statehash
             - github.com/metasrv/metasrv/internal/stops

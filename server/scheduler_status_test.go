@@ -44,6 +44,10 @@ func TestSchedulerNoticesAndMetrics(t *testing.T) {
 	m.configureScheduler(t, pauseRequest())
 	want(2, "\nmetasrv_scheduler_paused 1", `set_back{policy="balance"} 1`, `set_back{policy="relief"} 0`, "\nmetasrv_datanodes_wanted 0",
 		"paused (load test)", "balance back to advise: it did not help")
+	loop := m.member.Term().Scheduler
+	m.member.Term().Scheduler = fakeLoop{}
+	want(4, "it did not help. It tries again at ")
+	m.member.Term().Scheduler = loop
 	m.configureScheduler(t, &metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Resume{Resume: true}})
 	m.configureScheduler(t, &metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Policy{
 		Policy: &metasrvpb.PolicySetting{Policy: balance, Mode: metasrvpb.PolicyMode_POLICY_MODE_ADVISE, SetBack: true}, // the mark is ignored

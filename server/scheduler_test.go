@@ -81,14 +81,21 @@ func (fakeLoop) Balance() *metasrvpb.LoadBalance { return &metasrvpb.LoadBalance
 
 func (fakeLoop) FlappingNodes() []metasrv.NodeID { return []metasrv.NodeID{3, 5} }
 
+func (fakeLoop) OverloadNotices() []health.Problem {
+	return []health.Problem{health.NodeOverloaded(health.Overload{Node: 4}, 0)}
+}
+
+func (fakeLoop) RetryAtMs(metasrvpb.SchedulerPolicy) int64 { return 1000 }
+
 func (fakeLoop) WhyNotMoved(id metasrv.RegionID) []string {
 	return []string{"no change of " + id.String() + " is worth its price"}
 }
 
-func TestFlappingDatanodesAreANotice(t *testing.T) {
+func TestOverloadedAndFlappingDatanodesAreNotices(t *testing.T) {
 	m := startLeader(t)
 	m.member.Term().Scheduler = fakeLoop{}
-	if n := health.Texts(m.monitor.Notices(time.Now())); len(n) != 1 || !contains(n[0], "node 3 has come back", "1 more node", "metactl node drain 3") {
+	n := health.Texts(m.monitor.Notices(time.Now()))
+	if len(n) != 2 || !contains(n[0], "node 4 stays overloaded") || !contains(n[1], "node 3 has come back", "1 more node", "metactl node drain 3") {
 		t.Errorf("the notices are %q", n)
 	}
 }

@@ -86,6 +86,9 @@ func printSchedulerStatus(w *output.Printer, resp *metasrvpb.GetSchedulerRespons
 	for _, p := range resp.Policies {
 		if p.SetBack {
 			w.Printf("\nmetasrv has set %s back to advise: %s\nLet it go on: metactl scheduler set %s auto\n", policyName(p.Policy), p.Reason, policyName(p.Policy))
+			if p.RetryAtMs != 0 {
+				w.Printf("It tries again by itself at %s.\n", output.Date(p.RetryAtMs))
+			}
 		} else if p.Reason != "" {
 			w.Printf("\n%s is in mode %s: %s\n", policyName(p.Policy), modeName(p.Mode), p.Reason)
 		}

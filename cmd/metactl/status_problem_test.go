@@ -118,7 +118,7 @@ func exampleProblems() map[string][]health.Problem {
 		"HeartbeatsSlowedDown":         {health.HeartbeatsSlowedDown(2*time.Second, 10*time.Second)},
 		"LeaderBehind":                 {health.LeaderBehind(time.Second, time.Second, 3*time.Second, true), health.LeaderBehind(time.Second, time.Second, 3*time.Second, false)},
 		"SchedulerPaused":              {health.SchedulerPaused(time.Time{}, ""), health.SchedulerPaused(time.Unix(1, 0), "load test")},
-		"PolicyDowngraded":             {health.PolicyDowngraded("capacity", "the platform responded 410 Gone")},
+		"PolicyDowngraded":             {health.PolicyDowngraded("capacity", "the platform responded 410 Gone", 1)},
 		"LeaseTooShortForLeaderChange": {health.LeaseTooShortForLeaderChange(2*time.Second, 3*time.Second, 10*time.Second, 2*time.Second)},
 		"NodesFlapping":                {health.NodesFlapping(3, 0), health.NodesFlapping(3, 2).WithoutTarget(0), health.NodesFlapping(3, 2).WithoutTarget(4)},
 		"RetainedTablesRestored":       {health.RetainedTablesRestored(2, 1024)},
@@ -149,6 +149,12 @@ func exampleProblems() map[string][]health.Problem {
 	}
 	for _, kind := range health.CredentialKinds() {
 		all["CredentialExpires"] = append(all["CredentialExpires"], health.CredentialExpires(health.CredentialExpiry{Kind: kind, Name: "dn7", Role: "datanode", Node: 7}, time.Time{}))
+	}
+	for cause := range health.OverloadSplitRefused + 1 {
+		for _, o := range []health.Overload{{}, {Split: true}, {Transfer: true, Decision: 3}} {
+			o.Node, o.To, o.Region, o.Cause, o.Policy, o.Table = 7, 8, 1024<<32, cause, "split", "c.s.t"
+			all["NodeOverloaded"] = append(all["NodeOverloaded"], health.NodeOverloaded(o, 2))
+		}
 	}
 	for refusal := range health.NotAMember + 1 {
 		for _, id := range []string{"m2", ""} {

@@ -23,8 +23,11 @@ func SchedulerPaused(end time.Time, reason string) Problem {
 }
 
 // PolicyDowngraded describes a scheduler policy that metasrv has downgraded from mode "auto" to
-// "advise".
-func PolicyDowngraded(policy, reason string) Problem {
+// "advise". retryAtMs is when it returns to "auto", or 0.
+func PolicyDowngraded(policy, reason string, retryAtMs int64) Problem {
+	if retryAtMs != 0 {
+		reason += ". It tries again at " + time.UnixMilli(retryAtMs).UTC().Format(time.DateTime+" UTC")
+	}
 	return notice("policy_set_back", "metasrv has set the policy %s back to advise: %s", policy, reason).
 		about(subject{subjectPolicy, policy}).
 		inspect("Look at its decisions", "metactl decision list --policy "+policy).

@@ -3,6 +3,7 @@ package autoadmin
 import (
 	"time"
 
+	"github.com/metasrv/metasrv/internal/health"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 )
 
@@ -34,6 +35,8 @@ type nodeAvailability struct {
 	inferredSize float64
 	// overloadedSince is when the current overload began, or zero.
 	overloadedSince time.Time
+	// overload is the latest diagnosis of that overload.
+	overload health.Overload
 }
 
 // newAvailability starts tracking a node. A new metasrv leader has not seen earlier restarts, so in

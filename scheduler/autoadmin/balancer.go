@@ -53,6 +53,8 @@ type balancer struct {
 
 	// trackRecords has an entry for each policy in "auto" mode.
 	trackRecords map[metasrvpb.SchedulerPolicy]*trackRecord
+	// retries has the backoffs of the policies that were set back. Its values are never modified.
+	retries map[metasrvpb.SchedulerPolicy]*metasrvpb.PolicyRetry
 	// baselines has the latest decision of each region, until it is too late to measure it.
 	baselines map[metasrv.RegionID]*baseline
 	// measuredAt is when the loop last looked for finished decisions whose effect should be
@@ -67,6 +69,7 @@ func newBalancer(window time.Duration, now time.Time) balancer {
 		availability: map[metasrv.NodeID]*nodeAvailability{}, planner: balance.Planner{Period: int64(window / time.Second)},
 		lastChanges: changeTimesByRegion{}, repartitionedAt: map[metasrv.TableID]time.Time{},
 		trackRecords: map[metasrvpb.SchedulerPolicy]*trackRecord{}, baselines: map[metasrv.RegionID]*baseline{},
+		retries: map[metasrvpb.SchedulerPolicy]*metasrvpb.PolicyRetry{},
 	}
 }
 
@@ -155,6 +158,7 @@ func (b *balancer) planChanges(m *roundState, what planScope, c *clusterModel, l
 	if what == scopeAll && c.Splits {
 		wanted = append(wanted, b.planSplits(m, c, lim, splits, &a)...)
 	}
+	b.explainOverloads(m, c, lim, a)
 	b.nextPlacementCheck = m.now.Add(b.window + b.window/10) // just after the next load plan is due
 	switch {
 	case what == scopeAll && a.hasDeferred:

@@ -140,5 +140,5 @@ func (r *trackRecord) downgradeReason() string {
 	if bad < failureThreshold || sum >= minGainRatio*float64(len(r.gainRatios)) {
 		return ""
 	}
-	return fmt.Sprintf("%d of its last %d decisions gained less than a third of what they promised", bad, len(r.gainRatios))
+	return fmt.Sprintf("%d of its last %d %s", bad, len(r.gainRatios), ineffectiveSuffix)
 }

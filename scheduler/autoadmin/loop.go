@@ -78,9 +78,12 @@ func (l *Loop) runRound(ctx context.Context, now time.Time) error {
 		return err
 	}
 	status := l.newStatus(m)
-	defer l.lastStatus.Store(status)
+	defer l.publishStatus(m, status)
 	if m.view.ClusterVersion() < decision.Since || control.Quarantined(m.view) {
 		return nil
+	}
+	if changed, err := l.retryPolicies(ctx, m); changed {
+		return err
 	}
 	changed, err := l.advanceDecisions(ctx, m)
 	if err != nil || changed {

@@ -1,12 +1,14 @@
 package autoadmin
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/health"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router"
@@ -31,6 +33,7 @@ type SimulatedLoop struct {
 	// running lists the procedures that were running in the previous round.
 	running         []Procedure
 	downgradeReason string
+	overloads       []health.Overload
 }
 
 // Procedure is a running replica copy in the simulator.
@@ -90,17 +93,21 @@ func (o *SimulatedLoop) Observe(now time.Time, nodes []heartbeat.NodeStatus) {
 // be sorted by id.
 func (o *SimulatedLoop) Round(now time.Time, nodes []heartbeat.NodeStatus, running []Procedure, tables iter.Seq[Table]) []*metasrvpb.Decision {
 	m := o.collectRoundState(now, nodes, running)
+	for i, p := range o.settings.Policies {
+		o.settings.Policies[i] = cmp.Or(o.planRetry(now, p, true), p)
+	}
 	if _, policy, why, _ := o.measureEffects(m, o.decisionsNewestFirst); why != "" {
 		o.downgradeReason = "policy " + policyName(policy) + " only advises: " + why
 		for _, p := range o.settings.Policies {
 			if p.Policy == policy {
-				p.Mode = metasrvpb.PolicyMode_POLICY_MODE_ADVISE
+				p.Mode, p.SetBack, p.Reason = metasrvpb.PolicyMode_POLICY_MODE_ADVISE, true, why
 			}
 		}
 	}
 	loadHistory := o.loadHistory.Snapshot()
 	defer loadHistory.Release()
 	blocked, forLoad := o.blockReasons(m, loadHistory)
+	defer func() { o.overloads = o.currentOverloads(m, cmp.Or(blocked, forLoad)) }()
 	what := o.duePlanScope(m, forLoad == "")
 	if blocked != "" || what == scopeNone {
 		return nil
@@ -134,7 +141,7 @@ func (o *SimulatedLoop) Round(now time.Time, nodes []heartbeat.NodeStatus, runni
 	return begun
 }
 
-// DowngradeReason returns why a policy was switched to "advise" mode, or "" if none was.
+// DowngradeReason returns why a policy was last switched to "advise" mode, or "" if none ever was.
 func (o *SimulatedLoop) DowngradeReason() string { return o.downgradeReason }
 
 // collectRoundState closes finished and expired decisions, and returns the input of a round.

@@ -46,10 +46,14 @@ type splitPlanner struct {
 	rules  map[metasrv.TableID]*metasrvpb.PartitionRule
 }
 
+func (b *balancer) newSplitPlanner(m *roundState, c *clusterModel, lim *admissionLimits) splitPlanner {
+	return splitPlanner{b, m, c, lim, m.repartitionedTables(), map[metasrv.TableID]int{}, map[metasrv.TableID]*metasrvpb.PartitionRule{}}
+}
+
 // planSplits admits splits of the busy regions, and then of the largest ones. It adds them to a,
 // and returns all splits that it has considered.
 func (b *balancer) planSplits(m *roundState, c *clusterModel, lim *admissionLimits, busy []proposal, a *admissionResult) []proposal {
-	s := splitPlanner{b, m, c, lim, m.repartitionedTables(), map[metasrv.TableID]int{}, map[metasrv.TableID]*metasrvpb.PartitionRule{}}
+	s := b.newSplitPlanner(m, c, lim)
 	advice := 0
 	for id, d := range m.splitAdvice {
 		if d.State != metasrvpb.DecisionState_DECISION_STATE_PROPOSED {

@@ -3,11 +3,13 @@ package autoadmin
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/health"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
@@ -36,6 +38,8 @@ type roundStatus struct {
 	// plan is the latest plan of any scope. loadPlan is the latest plan that included load
 	// balancing. Both may be nil.
 	plan, loadPlan *planResult
+	overloads      []health.Problem
+	retries        map[metasrvpb.SchedulerPolicy]*metasrvpb.PolicyRetry
 }
 
 // newStatus returns the initial status of a round, carrying over the plans from the previous
@@ -51,6 +55,13 @@ func (l *Loop) newStatus(m *roundState) *roundStatus {
 		f.blockReason = "some members run a version that can't balance the load"
 	}
 	return f
+}
+
+// publishStatus completes the status at the end of a round, and stores it.
+func (l *Loop) publishStatus(m *roundState, f *roundStatus) {
+	f.overloads = l.overloadNotices(l.currentOverloads(m, cmp.Or(f.blockReason, f.loadBlockReason)))
+	f.retries = maps.Clone(l.retries)
+	l.lastStatus.Store(f)
 }
 
 // formatDuration formats a duration for messages.
@@ -95,6 +106,9 @@ func (l *Loop) Policies() []*metasrvpb.PolicyStatus {
 			s.HeldBack = []string{"the datanodes report no load"}
 		case balances && f.plan != nil && f.plan.assessment.Idle():
 			s.HeldBack = []string{reasonNearlyIdle}
+		}
+		if p == metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF {
+			s.HeldBack = append(s.HeldBack, health.Texts(f.overloads)...)
 		}
 		plan := f.plan
 		if plan != nil && plan.proposedCount[p] == 0 && len(plan.heldByPolicy[p]) == 0 && p != metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES {

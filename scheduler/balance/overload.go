@@ -61,8 +61,8 @@ const (
 type Overload struct {
 	// Node is an index into Cluster.Nodes.
 	Node int
-	// Planned lists the regions whose pending or new changes unload the node noticeably.
-	Planned []int
+	// Planned lists the pending and new changes that unload the node, unless they hardly matter.
+	Planned []Decision
 	Cause   OverloadCause
 	// Change is the move, leader transfer or split that would help. It is unset for NodesFull and
 	// LoadUnexplained.

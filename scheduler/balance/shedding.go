@@ -54,15 +54,15 @@ func (s *shedding) remove(region int, load float32) {
 	s.changed[region] = true
 }
 
-// applyPlanned applies the pending and new changes that unload the node, and returns their regions.
-func (s *shedding) applyPlanned() (regions []int) {
+// applyPlanned applies the pending and new changes that unload the node, and returns them.
+func (s *shedding) applyPlanned() (planned []Decision) {
 	for _, d := range slices.Concat(s.plan.cluster.Pending, s.plan.decisions) {
 		if load := s.loadRemovedBy(d); load > 0 {
 			s.remove(d.Region, load)
-			regions = append(regions, d.Region)
+			planned = append(planned, d)
 		}
 	}
-	return regions
+	return planned
 }
 
 // changeTowards returns the allowed move or leader transfer that shifts load from b to the given

@@ -5,6 +5,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/health"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/scheduler/capacity"
@@ -76,4 +77,8 @@ type SchedulerLoop interface {
 	WhyNotMoved(metasrv.RegionID) []string
 	// FlappingNodes returns the datanodes that have recently failed and recovered repeatedly.
 	FlappingNodes() []metasrv.NodeID
+	// OverloadNotices describes the datanodes that stay overloaded.
+	OverloadNotices() []health.Problem
+	// RetryAtMs returns when a policy that was set back acts again, in Unix milliseconds, or 0.
+	RetryAtMs(metasrvpb.SchedulerPolicy) int64
 }

@@ -48,6 +48,7 @@ func (m *Monitor) Notices(now time.Time) (notices []health.Problem) {
 		if pace := t.Tracker.Pace(); pace.LeaderChangeTime > 0 {
 			notices = append(notices, health.LeaseTooShortForLeaderChange(pace.LeaderChangeTime, t.Settings().Lease, t.Tracker.Config().Lease, pace.Interval))
 		}
+		notices = append(notices, t.Scheduler.OverloadNotices()...)
 		if flapping := t.Scheduler.FlappingNodes(); len(flapping) > 0 {
 			notices = append(notices, health.NodesFlapping(flapping[0], len(flapping)-1))
 		}
@@ -55,7 +56,7 @@ func (m *Monitor) Notices(now time.Time) (notices []health.Problem) {
 			notices = append(notices, health.ProcedureStalled(p.LongestStall.ProcedureID, p.LongestStall.For).Since(p.stalledSince))
 		}
 	}
-	notices = slices.Concat(notices, schedulerNotices(m.member.View(), now), switchNotices(m.member.View()), member.RenameNotices(m.member.View(), 0))
+	notices = slices.Concat(notices, m.schedulerNotices(now), switchNotices(m.member.View()), member.RenameNotices(m.member.View(), 0))
 	plan := machine.MemberPlan(m.member.View())
 	if lost, missing := missingMemberIDs(plan, m.member.Members()), m.member.Status().MissingVoters; missing > 0 && len(lost) > 0 && !plan.GetRecovered() {
 		notices = append(notices, health.MembersMissing(missing, lost, false, m.AdmitsMembers))

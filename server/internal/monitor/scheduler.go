@@ -8,7 +8,6 @@ import (
 
 	"github.com/metasrv/metasrv/internal/health"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/scheduler/capacity"
 	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/scheduler/decision"
@@ -16,8 +15,8 @@ import (
 
 // schedulerNotices returns a warning if the scheduler is paused, and a warning for each policy that
 // was automatically downgraded to advise mode.
-func schedulerNotices(view state.View, now time.Time) (notices []health.Problem) {
-	set, err := decision.SettingsOf(view)
+func (m *Monitor) schedulerNotices(now time.Time) (notices []health.Problem) {
+	set, err := decision.SettingsOf(m.member.View())
 	if err != nil {
 		return nil // the scheduler loops log the error
 	}
@@ -26,7 +25,11 @@ func schedulerNotices(view state.View, now time.Time) (notices []health.Problem)
 	}
 	for _, p := range set.Policies {
 		if p.SetBack {
-			notices = append(notices, health.PolicyDowngraded(policyName(p.Policy), p.Reason))
+			retryAtMs := p.Retry.GetNextAtMs()
+			if t := m.member.Term(); t != nil && retryAtMs == 0 {
+				retryAtMs = t.Scheduler.RetryAtMs(p.Policy)
+			}
+			notices = append(notices, health.PolicyDowngraded(policyName(p.Policy), p.Reason, retryAtMs))
 		}
 	}
 	return notices

@@ -3,6 +3,7 @@
 package decisions
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -87,6 +88,9 @@ func (s *Service) GetScheduler(ctx context.Context, req *metasrvpb.GetSchedulerR
 			p = &metasrvpb.PolicyStatus{Policy: set.Policy}
 		}
 		p.Mode, p.Reason, p.SetBack = set.Mode, set.Reason, set.SetBack
+		if loop := s.schedulerLoop(); loop != nil && set.SetBack {
+			p.RetryAtMs = cmp.Or(set.Retry.GetNextAtMs(), loop.RetryAtMs(set.Policy))
+		}
 		n := counts[set.Policy]
 		p.Proposed, p.Admitted = n[metasrvpb.DecisionState_DECISION_STATE_PROPOSED], n[metasrvpb.DecisionState_DECISION_STATE_ADMITTED]
 		p.Running, p.Done = n[metasrvpb.DecisionState_DECISION_STATE_RUNNING], n[metasrvpb.DecisionState_DECISION_STATE_DONE]
