@@ -32,8 +32,8 @@ func (o *snapshot) planSettings() step {
 	return o.stopFollowing()
 }
 
-// startFollowing configures the capacity policy. If metasrv has set the policy back to advise, only
-// a person may turn it on again.
+// startFollowing configures the capacity policy. If metasrv has set the policy back to advise, it
+// waits until metasrv or a person turns it on again.
 func (o *snapshot) startFollowing() step {
 	if policy := o.cluster.capacity; !policy.GetSetBack() && policy.GetReason() != followReason {
 		return setMode("letting the capacity policy act", modeAuto, followReason)
@@ -50,7 +50,7 @@ func (o *snapshot) stopFollowing() step {
 		return step{}
 	case len(o.cluster.advice) > 0:
 		return refuse(o.cluster.advice[0], "autoscaling was turned off")
-	case ownsMode:
+	case ownsMode || o.cluster.capacity.GetSetBack(): // or else metasrv would return it to auto
 		return firstOf(o.setLimits(), setMode("letting the capacity policy only advise", modeAdvise, "autoscaling was turned off"))
 	}
 	return o.setLimits()
