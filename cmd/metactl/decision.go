@@ -186,6 +186,9 @@ func printDecision(w *output.Printer, d *metasrvpb.Decision) {
 		g.Row("Reviewed by", strings.TrimSuffix(d.Reviewer+": "+d.Review, ": "))
 	}
 	g.Row("Decided", output.Date(d.DecidedAtMs))
+	for _, p := range d.NeededPools {
+		g.Row("Datanodes", strings.TrimSpace(fmt.Sprintf("%d more %s", p.Count, p.Phrase())))
+	}
 	if d.NeededAtMs != 0 {
 		g.Row("Needed by", output.Date(d.NeededAtMs))
 	}

@@ -67,6 +67,7 @@ func fakeDecisions() []*metasrvpb.Decision {
 			DecisionId: 9, Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_CAPACITY, Kind: metasrvpb.DecisionKind_DECISION_KIND_ADD_NODE,
 			State: metasrvpb.DecisionState_DECISION_STATE_ADMITTED, Reason: "all datanodes will be full in 3 days", Note: "the platform has not responded yet",
 			DecidedAtMs: fakeCreated - 60_000, NeededAtMs: fakeCreated + 3*86_400_000,
+			NeededNodes: 3, NeededPools: []*metasrvpb.PoolNeed{{Count: 2, Zone: "c", Labels: map[string]string{"tier": "hot"}}, {Count: 1}},
 		},
 	}
 }

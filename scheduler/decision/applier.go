@@ -27,6 +27,9 @@ const (
 	SplitsVersion = 4
 	// PolicyRetryVersion is the command version that introduced PolicySetting.Retry.
 	PolicyRetryVersion = 5
+	// PoolsVersion is the command version from which advice says how many datanodes are needed, and
+	// in which pools.
+	PoolsVersion = 5
 	// MaxOpen is the maximum number of unfinished decisions. New decisions beyond it are dropped.
 	MaxOpen = 1000
 	// MaxProposed is the number of open decisions at which new proposals are dropped. The remaining
@@ -54,6 +57,11 @@ func NewApplier() state.Applier {
 
 // minVersionForRecord returns the minimum command version that supports all fields set in cmd.
 func minVersionForRecord(cmd *storagepb.RecordDecisions) uint32 {
+	for _, d := range cmd.GetDecisions() {
+		if d.GetNeededNodes() != 0 || len(d.GetNeededPools()) > 0 || d.GetCause() == metasrvpb.AdviceCause_ADVICE_CAUSE_BUSY_REPLICAS {
+			return PoolsVersion
+		}
+	}
 	for _, d := range cmd.GetDecisions() {
 		if d.GetAwaitsAcceptance() || d.GetRetryAtMs() != 0 || d.GetDatanodes() != 0 || d.GetCause() != 0 {
 			return OperatorControlsVersion
