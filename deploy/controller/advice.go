@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -60,21 +61,47 @@ func (o *snapshot) isCleared(d *metasrvpb.Decision) bool {
 
 func (o *snapshot) followAdd(d *metasrvpb.Decision) step {
 	s, before := o.datanodes, int(d.Datanodes)
+	count := s.suppliable(d)
+	after := min(before+count, o.cfg.maxDatanodes)
 	switch {
+	case count == 0:
+		return refuse(d, fmt.Sprintf("the StatefulSet %s has no datanodes %s", s.Name, d.NeededPools[0].Phrase()))
 	case s.wanted == before-1 && s.replicas() == before && before <= o.cfg.maxDatanodes:
 		return s.advise(before) // the pod that is being drained stays
-	case s.wanted != before && s.wanted != before+1:
+	case s.wanted < before:
 		return refuse(d, fmt.Sprintf("the advice is for %d datanodes, but the StatefulSet is to have %d", before, s.wanted))
 	case s.wanted == before && before >= o.cfg.maxDatanodes:
 		return refuse(d, "the StatefulSet has its maximum of pods")
 	case !isAccepted(d):
 		return o.accept(d)
-	case s.wanted == before:
-		return s.advise(before + 1)
-	case s.replicas() > before && s.slots[before].isReady() && slices.ContainsFunc(s.slots[before].nodes, isInUse):
-		return finish(d)
+	case s.wanted < after:
+		return s.advise(after)
 	}
-	return wait(fmt.Sprintf("decision %d needs an undrained node with the ordinal %d; see: metactl node list", d.DecisionId, before))
+	for i := before; i < after; i++ {
+		if i >= s.replicas() || !s.slots[i].isReady() || !slices.ContainsFunc(s.slots[i].nodes, isInUse) {
+			return wait(fmt.Sprintf("decision %d needs an undrained node with the ordinal %d; see: metactl node list", d.DecisionId, i))
+		}
+	}
+	return finish(d)
+}
+
+// suppliable returns how many of the datanodes that d asks for can be pods of s. A new pod has the
+// labels of the other pods, and Kubernetes picks its zone. So a pool must already have a pod of s.
+func (s *set) suppliable(d *metasrvpb.Decision) (count int) {
+	if len(d.NeededPools) == 0 {
+		return max(1, int(d.NeededNodes))
+	}
+	for _, need := range d.NeededPools {
+		fits := func(n *metasrvpb.Node) bool {
+			return need.Accepts(n.GetInfo().GetLabels(), metasrvpb.AbilitiesOf(n.GetInfo().GetAbilities()...))
+		}
+		_, namesPod := need.Labels[metasrv.NodeNameLabel]
+		_, namesOrdinal := need.Labels[ordinalLabel]
+		if !namesPod && !namesOrdinal && slices.ContainsFunc(s.slots, func(p *slot) bool { return slices.ContainsFunc(p.nodes, fits) }) {
+			count += int(need.Count)
+		}
+	}
+	return count
 }
 
 func (o *snapshot) followRemove(d *metasrvpb.Decision) step {
