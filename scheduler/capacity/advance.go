@@ -110,6 +110,8 @@ func (l *Loop) isStillValid(o clusterObservation, d *metasrvpb.Decision, t Timin
 		return true
 	case d.Kind == kindReplace && now.Sub(l.termStart) < replaceSlowAfter:
 		return true // this term is too short to confirm the fault
+	case d.Cause == causeBusyReplicas && now.Sub(l.termStart) < lastingOverload+l.LoadWindow():
+		return true // this term is too short to confirm the overload
 	case d.Cause == causeNodeCount && l.maxReplicas.Load() == unknownReplicationFactor:
 		return true
 	}

@@ -47,6 +47,11 @@ func (t Timing) inCooldown(now time.Time, a Advice, earlier []*metasrvpb.Decisio
 		if a.Cause == causeDeadNode && d.State == stateDone {
 			return !t.isCooldownOver(now, kindAdd, d)
 		}
+		// A platform that can't supply one pool may still supply another.
+		isNew := func(need *metasrvpb.PoolNeed) bool { return indexOfPool(d.NeededPools, need) < 0 }
+		if d.State == stateRejected && len(d.NeededPools) > 0 && indexOfPool(d.NeededPools, nil) < 0 && slices.ContainsFunc(a.Pools, isNew) {
+			return false
+		}
 		return (d.State == stateDone || d.State == stateRejected || d.State == stateFailed) && !t.isCooldownOver(now, a.Kind, d)
 	})
 }

@@ -80,7 +80,7 @@ func TargetCountsOf(view state.View, statuses []heartbeat.NodeStatus, now time.T
 		case d.Kind == kindRemove:
 			n.Advised--
 		case d.Kind == kindAdd:
-			n.Advised++
+			n.Advised++ // autoscalers get one datanode for each decision
 			cleared := settings.PauseReason(now) == "" && (d.State != stateProposed || settings.Mode(capacityPolicy) == modeAuto)
 			// An addition is finished once the cluster has more than d.Datanodes nodes. Skip
 			// decisions that lack this field: they never finish, so Wanted would grow with each new

@@ -1,6 +1,8 @@
 package capacity
 
 import (
+	"cmp"
+	"math"
 	"slices"
 	"time"
 
@@ -15,11 +17,12 @@ const (
 )
 
 const (
-	causeLoad       = metasrvpb.AdviceCause_ADVICE_CAUSE_LOAD
-	causeDisks      = metasrvpb.AdviceCause_ADVICE_CAUSE_DISKS
-	causeNodeCount  = metasrvpb.AdviceCause_ADVICE_CAUSE_NUMBER
-	causeFaultyNode = metasrvpb.AdviceCause_ADVICE_CAUSE_FAULTY_NODE
-	causeDeadNode   = metasrvpb.AdviceCause_ADVICE_CAUSE_DEAD_NODE
+	causeLoad         = metasrvpb.AdviceCause_ADVICE_CAUSE_LOAD
+	causeDisks        = metasrvpb.AdviceCause_ADVICE_CAUSE_DISKS
+	causeNodeCount    = metasrvpb.AdviceCause_ADVICE_CAUSE_NUMBER
+	causeFaultyNode   = metasrvpb.AdviceCause_ADVICE_CAUSE_FAULTY_NODE
+	causeDeadNode     = metasrvpb.AdviceCause_ADVICE_CAUSE_DEAD_NODE
+	causeBusyReplicas = metasrvpb.AdviceCause_ADVICE_CAUSE_BUSY_REPLICAS
 )
 
 const (
@@ -81,6 +84,16 @@ type Node struct {
 	// instructions have failed.
 	Failing    string
 	FailingFor time.Duration
+
+	labels    map[string]string
+	abilities metasrvpb.AbilitySet
+	// recent is the mean load of the last load window.
+	recent float64
+	// saturated is true if the datanode may serve less than is asked of it. copying is true if a
+	// replica was copied from or to it in the last load window.
+	saturated, copying bool
+	// refusedAt is when replica placement last prevented the datanode's removal, or zero.
+	refusedAt time.Time
 }
 
 // Cluster is the input of Decide: a snapshot of the datanodes.
@@ -106,6 +119,13 @@ type Cluster struct {
 	Replicas int
 	// Reserved is the throughput reserved by tables, as a fraction of the total capacity.
 	Reserved float64
+
+	// survey has the pools. Without it, the cluster is one pool.
+	survey survey
+	// withoutPoolNeeds is true if decisions can't name pools yet. Additions then ignore the pools.
+	withoutPoolNeeds bool
+	// overloadedFor is how long some datanode has been saturated.
+	overloadedFor time.Duration
 }
 
 // DeadNode is a datanode that has sent no heartbeat for at least replaceDeadAfter.
@@ -129,10 +149,15 @@ type Advice struct {
 	// Before and After are the peak mean utilisation without and with the change. For advice caused
 	// by full disks, they are the disk usage instead.
 	Before, After float64
+	// Pools says how many datanodes to add, and where. The most urgent pool is first.
+	Pools []*metasrvpb.PoolNeed
+
+	// isConfirmed is true if the load that replicas report now justifies the addition.
+	isConfirmed bool
 }
 
-// Decide returns scaling advice for c, most urgent first and at most one of each kind. It ignores
-// region placement, so the caller must check that a removal leaves room for all replicas.
+// Decide returns scaling advice for c, most urgent first and at most one of each kind. The caller
+// must check that a removal leaves room for each replica.
 func Decide(now time.Time, c Cluster, t Timing) []Advice {
 	return decideWithSlack(now, c, t, 0, 0)
 }
@@ -159,15 +184,21 @@ func decideWithSlack(now time.Time, c Cluster, t Timing, slack float64, onlyNode
 	if a, ok := c.adviseReplace(now, s, onlyNode); ok {
 		all = append(all, a)
 	}
-	if a, ok := c.adviseAdd(now, s, t, slack); !ok {
+	add, needed := c.adviseAdd(now, t, 0)
+	if !needed && slack > 0 && onlyNode == 0 {
+		add, needed = c.adviseAdd(now, t, slack)
+		add.limitTo(1) // slack keeps advice open, but must not enlarge it
+	}
+	if !needed {
 		if a, ok := c.adviseRemove(s, t, slack, onlyNode); ok {
 			all = append(all, a)
 		}
-	} else if c.Max == 0 || s.count < c.Max {
-		all = append(all, a)
+	} else if room := cmp.Or(c.Max, math.MaxInt) - s.count; room > 0 {
+		add.limitTo(room)
+		all = append(all, add)
 	}
 	for i := range all {
-		if !c.Unmeasured {
+		if !c.Unmeasured && all[i].Forecast == nil {
 			all[i].Forecast = s.forecast()
 		}
 	}

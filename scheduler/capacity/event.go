@@ -24,6 +24,18 @@ type eventData struct {
 	Utilisation float64         `json:"utilisation"`
 	Expected    float64         `json:"expected_utilisation"`
 	Forecast    []forecastPoint `json:"forecast"`
+	// NeededNodes and NeededPools say how many datanodes to add, and where.
+	NeededNodes uint32      `json:"needed_nodes,omitempty"`
+	NeededPools []eventPool `json:"needed_pools,omitempty"`
+}
+
+// eventPool is the JSON form of a PoolNeed.
+type eventPool struct {
+	Count           uint32            `json:"count"`
+	Zone            string            `json:"zone,omitempty"`
+	Labels          map[string]string `json:"labels,omitempty"`
+	ForbiddenLabels []string          `json:"forbidden_labels,omitempty"`
+	Abilities       []string          `json:"abilities,omitempty"`
 }
 
 // forecastPoint is the expected mean utilisation at one point in time.
@@ -53,6 +65,14 @@ func encodeEvent(cluster uint64, d *metasrvpb.Decision) ([]byte, error) {
 	}
 	for hours, u := range d.Forecast {
 		data.Forecast = append(data.Forecast, forecastPoint{decided.Add(time.Duration(hours) * time.Hour), roundUtilisation(u)})
+	}
+	data.NeededNodes = d.NeededNodes
+	for _, need := range d.NeededPools {
+		p := eventPool{Count: need.Count, Zone: need.Zone, Labels: need.Labels, ForbiddenLabels: need.ForbiddenLabels}
+		for _, ability := range need.Abilities {
+			p.Abilities = append(p.Abilities, metasrvpb.AbilitiesOf(ability).String())
+		}
+		data.NeededPools = append(data.NeededPools, p)
 	}
 	e := event.New()
 	e.SetID(eventID(cluster, d.DecisionId))

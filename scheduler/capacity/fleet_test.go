@@ -97,7 +97,7 @@ func (f *fleet) logf(format string, args ...any) {
 	f.t.Logf("day %2d, %s, %4.0f WCU/s: %s", 1+now.Sub(f.began)/day, now.UTC().Format("15:04"), f.load(now), fmt.Sprintf(format, args...))
 }
 
-func newFleet(t *testing.T) *fleet {
+func newEmptyFleet(t *testing.T) *fleet {
 	t.Helper()
 	f := &fleet{Cluster: clustertest.New(t), t: t, began: time.Now(), advised: make(chan receivedEvent, 1)}
 	f.MustPropose(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, &storagepb.ConfigureScheduler{
@@ -107,6 +107,12 @@ func newFleet(t *testing.T) *fleet {
 		beats := &cfg.Flags.Beats
 		beats.SuspectAfter, beats.DownAfter, beats.Grace, beats.SuspectPhi = 5*time.Minute, 10*time.Minute, 10*time.Minute, 0
 	})
+	return f
+}
+
+func newFleet(t *testing.T) *fleet {
+	t.Helper()
+	f := newEmptyFleet(t)
 	for id := metasrv.NodeID(1); id <= defaultMinDatanodes; id++ {
 		f.join(id)
 	}

@@ -41,12 +41,14 @@ type Loop struct {
 	// loadHistory returns the load history of the given datanode.
 	loadHistory func(metasrv.NodeID, time.Time) history.Report
 	// platform is the webhook client. If it is nil, advice is recorded but not sent.
-	platform *Platform
+	platform        *Platform
+	minSamplePeriod time.Duration
 	// termStart is when this member became the metasrv leader.
 	termStart time.Time
 	status    atomic.Pointer[metasrvpb.PolicyStatus]
 	// maxReplicas is the highest replication factor of any table, as of the last plan.
 	maxReplicas atomic.Int64
+	lastSurvey  atomic.Pointer[survey]
 
 	// mu protects the sampled state below. It is never held while the platform is called, because
 	// the platform may call back before it responds.
@@ -55,6 +57,8 @@ type Loop struct {
 	health  map[metasrv.NodeID]*nodeHealth
 	scale   capacityScale
 	changes nodeChanges
+	// overloadedFor is how long some datanode has been saturated.
+	overloadedFor time.Duration
 
 	// Only the goroutine of Run uses the fields below.
 	sampledAt  time.Time
@@ -72,13 +76,13 @@ type Loop struct {
 func New(t *control.Term, report func(metasrv.NodeID, time.Time) history.Report, platform *Platform) *Loop {
 	return &Loop{
 		Term: t, loadHistory: report, platform: platform, termStart: time.Now(), usage: usage.NewSamples(t.LoadWindow()),
-		health: map[metasrv.NodeID]*nodeHealth{}, retries: map[uint64]retryState{},
+		health: map[metasrv.NodeID]*nodeHealth{}, retries: map[uint64]retryState{}, minSamplePeriod: roundPeriod,
 	}
 }
 
 // samplePeriod is the time between two samples of the datanodes: a minute, or less with a shorter
 // --load-window.
-func (l *Loop) samplePeriod() time.Duration { return max(roundPeriod, l.LoadWindow()/10) }
+func (l *Loop) samplePeriod() time.Duration { return max(l.minSamplePeriod, l.LoadWindow()/10) }
 
 // Run produces and delivers scaling advice until ctx is cancelled.
 func (l *Loop) Run(ctx context.Context) {
@@ -187,6 +191,9 @@ func sanitizeText(text string) string {
 func (l *Loop) recordDecision(ctx context.Context, d *metasrvpb.Decision) error {
 	if l.View().ClusterVersion() < decision.OperatorControlsVersion {
 		d.AwaitsAcceptance, d.RetryAtMs, d.Datanodes, d.Cause = false, 0, 0, 0
+	}
+	if l.View().ClusterVersion() < decision.PoolsVersion {
+		d.NeededNodes, d.NeededPools = 0, nil
 	}
 	return l.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{d}})
 }

@@ -37,6 +37,10 @@ type nodeHealth struct {
 	lastFailure               string
 	failingFor, failingInTerm time.Duration
 	failedAt                  time.Time
+	// copiedAt is when a replica was last being copied from or to the datanode.
+	copiedAt time.Time
+	// refusedAt is when replica placement last prevented the datanode's removal.
+	refusedAt time.Time
 }
 
 // trackFailure records whether the datanode is failing.
@@ -80,6 +84,8 @@ type clusterObservation struct {
 	adviceBlocked bool
 	// statuses lists the datanodes that the capacity policy manages, whether live or not.
 	statuses []heartbeat.NodeStatus
+	// writeWeight is the load of a write capacity unit, relative to a read capacity unit.
+	writeWeight float64
 }
 
 // isManagedDatanode reports whether the capacity policy covers the node. It excludes frontends,
@@ -110,14 +116,34 @@ func (l *Loop) measureCapacities(statuses []heartbeat.NodeStatus) (live []heartb
 // observe samples the datanodes and returns their state. It must be called once per samplePeriod.
 // copies counts the running replica copies from and to each datanode.
 func (l *Loop) observe(now time.Time, times Timing, statuses []heartbeat.NodeStatus, copies map[metasrv.NodeID]int) clusterObservation {
+	l.recordSample(now, statuses, copies)
+	o := l.buildObservation(now, times, statuses)
+	l.trackOverload(&o, l.samplePeriod())
+	return o
+}
+
+func (l *Loop) recordSample(now time.Time, statuses []heartbeat.NodeStatus, copies map[metasrv.NodeID]int) {
 	l.mu.Lock()
+	defer l.mu.Unlock()
 	l.usage.Add(now, statuses, copies)
 	live, capacities, _ := l.measureCapacities(statuses)
 	l.trackFailures(live, now)
 	l.measureSpeeds(live, &capacities)
 	l.changes.update(statuses, now)
-	l.mu.Unlock()
-	return l.buildObservation(now, times, statuses)
+	for id, w := range l.health {
+		if copies[id] > 0 {
+			w.copiedAt = now
+		}
+	}
+}
+
+// noteRefusal records that a datanode can't be removed, so that the next plan tries another one.
+func (l *Loop) noteRefusal(id metasrv.NodeID, now time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if w := l.health[id]; w != nil {
+		w.refusedAt = now
+	}
 }
 
 // buildObservation returns the state of the datanodes without recording a sample. It is safe for
@@ -144,6 +170,7 @@ func (l *Loop) buildObservation(now time.Time, times Timing, statuses []heartbea
 	}
 	o.Changed = o.Changed || l.changes.changedRecently(statuses, now, times)
 	o.Unmeasured = o.unusableReason != ""
+	o.overloadedFor = l.overloadedFor
 	return o
 }
 
@@ -169,6 +196,7 @@ func (l *Loop) addLoads(o *clusterObservation, now time.Time, times Timing) {
 	if capacities.Basis == usage.Assumed {
 		o.unusableReason = "the datanodes report neither their capacity nor the use of their processors"
 	}
+	o.writeWeight = capacities.WriteWeight
 	reports := make([]history.Report, len(live))
 	for i, s := range live {
 		r := l.loadHistory(s.ID, now)
@@ -176,7 +204,9 @@ func (l *Loop) addLoads(o *clusterObservation, now time.Time, times Timing) {
 		if !r.Known && s.Replicas > 0 { // a node without replicas needs no history
 			o.unusableReason = fmt.Sprintf("the load of the datanodes isn't known yet: that takes %s", formatDuration(l.LoadWindow()+time.Minute))
 		}
-		n := nodeOf(s, cmp.Or(l.health[s.ID], &nodeHealth{}))
+		health := cmp.Or(l.health[s.ID], &nodeHealth{})
+		n := nodeOf(s, health)
+		n.copying = now.Sub(health.copiedAt) < l.LoadWindow()
 		n.Capacity = capacities.Of[i]
 		if capacities.Basis == usage.Reported {
 			n.Capacity *= l.scale.factor()
@@ -188,6 +218,9 @@ func (l *Loop) addLoads(o *clusterObservation, now time.Time, times Timing) {
 		toCapacityUnits := func(l load.Load) float64 { return capacities.Load(l.Read, l.Write) / speed }
 		n.setLoads(r, now, times, toCapacityUnits)
 		n.Latest = toCapacityUnits(load.Load{Read: float32(s.ReadLoad), Write: float32(s.Rates.WCUs)})
+		recent, _ := l.usage.Mean(s.ID, false)
+		n.recent = toCapacityUnits(load.Load{Read: recent.Reads, Write: recent.Writes})
+		n.saturated = n.Latest > saturationThreshold*n.Capacity || s.Stat.CpuUsage > saturationThreshold && n.Latest > scaleOutThreshold*n.Capacity
 		o.Nodes, o.Changed = append(o.Nodes, n), o.Changed || !n.Leaving && isNewNode(r, now, times.RemoveRest)
 	}
 	if refresh := historyWarmUpTime(l.LoadWindow()); isLoadHistoryStale(reports, now, refresh) {
@@ -206,9 +239,10 @@ func isNewNode(r history.Report, now time.Time, within time.Duration) bool {
 func nodeOf(s heartbeat.NodeStatus, w *nodeHealth) Node {
 	info := s.Record.GetInfo()
 	return Node{
-		ID: s.ID, Zone: info.GetLabels()["zone"], Leaving: isLeaving(s.Record), Ordinal: ordinalOf(s.Record),
+		ID: s.ID, Zone: info.GetLabels()[zoneLabel], Leaving: isLeaving(s.Record), Ordinal: ordinalOf(s.Record),
 		DiskBytes: info.GetCapacity().GetDiskBytes(), DiskUsed: s.Stat.GetDiskUsedBytes(),
 		Speed: w.relative, SlowFor: w.slowFor, Failing: w.lastFailure, FailingFor: w.failingFor,
+		labels: info.GetLabels(), abilities: metasrvpb.AbilitiesOf(info.GetAbilities()...), refusedAt: w.refusedAt,
 	}
 }
 

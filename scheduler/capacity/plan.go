@@ -2,7 +2,6 @@ package capacity
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -25,14 +24,14 @@ func (l *Loop) planScaling(ctx context.Context, open []*metasrvpb.Decision, now 
 	if err != nil {
 		return err
 	}
-	for _, d := range open {
-		if err := l.refreshDecision(ctx, settings, d, now); err != nil {
-			return err
-		}
-	}
 	earlier, err := latestDecisions(view)
 	if err != nil {
 		return err
+	}
+	for _, d := range open {
+		if err := l.refreshDecision(ctx, settings, d, earlier, now); err != nil {
+			return err
+		}
 	}
 	wanted := Decide(now, l.lastSample.Cluster, TimingOf(settings))
 	l.heldBack = nodeLimitWarnings(now, l.lastSample.Cluster, TimingOf(settings))
@@ -41,7 +40,7 @@ func (l *Loop) planScaling(ctx context.Context, open []*metasrvpb.Decision, now 
 		if !canCoexistWithOpenDecisions(a.Kind, open) || TimingOf(settings).inCooldown(now, a, earlier) {
 			continue
 		}
-		why, err := l.reasonToWithholdAdvice(ctx, settings, a, earlier, now)
+		why, err := l.reasonToWithholdAdvice(ctx, settings, &a, earlier, now)
 		if err != nil {
 			return err
 		}
@@ -55,7 +54,7 @@ func (l *Loop) planScaling(ctx context.Context, open []*metasrvpb.Decision, now 
 
 // refreshDecision re-evaluates the open decision d. It withdraws a node removal if the node's
 // replicas can't be placed elsewhere. If d awaits approval, it updates d's forecast.
-func (l *Loop) refreshDecision(ctx context.Context, settings decision.Settings, d *metasrvpb.Decision, now time.Time) error {
+func (l *Loop) refreshDecision(ctx context.Context, settings decision.Settings, d *metasrvpb.Decision, earlier []*metasrvpb.Decision, now time.Time) error {
 	node := metasrv.NodeID(d.FromNodeId)
 	a, ok := reevaluateAdvice(now, l.lastSample.Cluster, TimingOf(settings), d.Kind, node)
 	if !ok || !isWithdrawable(d) {
@@ -73,41 +72,47 @@ func (l *Loop) refreshDecision(ctx context.Context, settings decision.Settings, 
 	if d.State != stateProposed {
 		return nil
 	}
+	l.lastSample.limitGrowth(&a, settings, earlier, now)
 	a.writeTo(d, now)
 	return l.recordDecision(ctx, d)
 }
 
-// reasonToWithholdAdvice returns why advice must not be given, or "".
-func (l *Loop) reasonToWithholdAdvice(ctx context.Context, settings decision.Settings, a Advice, earlier []*metasrvpb.Decision, now time.Time) (string, error) {
-	count := sumNodes(l.lastSample.Nodes).count
-	switch {
-	case a.Kind == kindRemove:
-		return l.whyNotRemovable(ctx, settings, l.lastSample, a.Node)
-	case a.Kind == kindAdd && settings.Mode(capacityPolicy) == modeAuto && settings.MaxDatanodes == 0 && count >= int(settings.MinDatanodes) && hasClusterSizeDoubled(count, earlier, now):
-		return fmt.Sprintf("the number of datanodes has doubled within a day, to %d; to allow more: %s", count, raiseMaximumCommand), nil
+// reasonToWithholdAdvice returns why advice must not be given, or "". It may lower the number of
+// datanodes to add.
+func (l *Loop) reasonToWithholdAdvice(ctx context.Context, settings decision.Settings, a *Advice, earlier []*metasrvpb.Decision, now time.Time) (string, error) {
+	if a.Kind != kindRemove {
+		return l.lastSample.limitGrowth(a, settings, earlier, now), nil
 	}
-	return "", nil
+	why, err := l.whyNotRemovable(ctx, settings, l.lastSample, a.Node)
+	if why != "" {
+		l.noteRefusal(a.Node, now)
+	}
+	return why, err
 }
 
 // recordAdvice records the advice as a new decision.
 func (l *Loop) recordAdvice(ctx context.Context, settings decision.Settings, a Advice, now time.Time) error {
-	d := &metasrvpb.Decision{
-		Policy: capacityPolicy, Kind: a.Kind, State: stateProposed, FromNodeId: uint64(a.Node),
-		Datanodes: uint32(clusterSize(l.lastSample.statuses)),
-	}
-	a.writeTo(d, now)
+	d := l.lastSample.newDecision(a, now)
 	if l.isAutoApproved(settings) {
 		d.State = stateAdmitted
 	}
-	l.Log.Info("the cluster needs other datanodes", "kind", eventTypes[a.Kind], "node_id", uint64(a.Node), "reason", a.Why)
+	l.Log.Info("the cluster needs other datanodes", "kind", eventTypes[a.Kind], "node_id", uint64(a.Node), "reason", d.Reason)
 	return l.recordDecision(ctx, d)
+}
+
+// newDecision returns the advice as a proposal.
+func (o clusterObservation) newDecision(a Advice, now time.Time) *metasrvpb.Decision {
+	d := &metasrvpb.Decision{Policy: capacityPolicy, Kind: a.Kind, State: stateProposed, FromNodeId: uint64(a.Node), Datanodes: uint32(clusterSize(o.statuses))}
+	a.writeTo(d, now)
+	return d
 }
 
 // writeTo copies the advice into d. now becomes the decision time, which is also the start of the
 // forecast.
 func (a Advice) writeTo(d *metasrvpb.Decision, now time.Time) {
-	d.Reason, d.Cause, d.DecidedAtMs, d.Forecast, d.NeededAtMs = sanitizeText(a.Why), a.Cause, now.UnixMilli(), a.Forecast, 0
+	d.Reason, d.Cause, d.DecidedAtMs, d.Forecast, d.NeededAtMs = sanitizeText(a.reason()), a.Cause, now.UnixMilli(), a.Forecast, 0
 	d.Before, d.Expected = &metasrvpb.LoadBalance{MeanUtilisation: a.Before}, &metasrvpb.LoadBalance{MeanUtilisation: a.After}
+	d.NeededNodes, d.NeededPools = uint32(a.count()), a.Pools
 	if !a.Needed.IsZero() {
 		d.NeededAtMs = a.Needed.UnixMilli()
 	}

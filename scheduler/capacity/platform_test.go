@@ -51,6 +51,17 @@ func TestEventFormat(t *testing.T) {
 	}
 }
 
+func TestEventNamesNeededDatanodes(t *testing.T) {
+	const want = `"needed_nodes":3,"needed_pools":[{"count":2,"zone":"c","labels":{"tier":"hot"}},{"count":1,"forbidden_labels":["zone=a"],"abilities":["ttl"]}]`
+	got, err := encodeEvent(77, &metasrvpb.Decision{Kind: kindAdd, NeededNodes: 3, NeededPools: []*metasrvpb.PoolNeed{
+		{Count: 2, Zone: "c", Labels: map[string]string{"tier": "hot"}},
+		{Count: 1, ForbiddenLabels: []string{"zone=a"}, Abilities: []metasrvpb.Ability{metasrvpb.Ability_ABILITY_TTL}},
+	}})
+	if err != nil || !strings.Contains(string(got), want) {
+		t.Errorf("%v\n got %s\nwant %s", err, got, want)
+	}
+}
+
 // Another program has computed the signature, by the rules of Standard Webhooks.
 func TestSignature(t *testing.T) {
 	const want = "v1,KbwJqWJmddRR3HtQSMLfHrBM+r5HghjAQbtq9hY6KCM="

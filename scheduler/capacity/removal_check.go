@@ -44,7 +44,7 @@ func (l *Loop) whyNotRemovable(ctx context.Context, settings decision.Settings, 
 		return fmt.Sprintf("node %d is no datanode", id), nil
 	}
 	rules := placement.Rules(settings.Rules).All()
-	t.leavingIndex, t.loads, t.labelsOnly, t.cluster = leaving, o.Nodes, placement.New(bare, rules), placement.New(nodes, rules)
+	t.leavingIndex, t.labelsOnly, t.cluster = leaving, placement.New(bare, rules), placement.New(nodes, rules)
 	for _, r := range l.Tracker.AppendRegions(nil, id) {
 		t.sizes[r.Region] = float64(r.Size)
 	}
@@ -67,7 +67,6 @@ type removalSimulation struct {
 	id            metasrv.NodeID
 	leavingIndex  int
 	nodeIndexByID map[metasrv.NodeID]int
-	loads         []Node
 	// labelsOnly models the datanodes by their labels alone. cluster also models disk space and
 	// throughput, and is updated with each simulated move.
 	labelsOnly, cluster *placement.Cluster
@@ -150,7 +149,7 @@ func (t *removalSimulation) unmetConstraint(rules []int, abilities metasrvpb.Abi
 		return fmt.Sprintf("it wants %d replicas, and only %d other datanodes may have one", wanted, len(without.Replicas))
 	}
 	for _, rule := range rules {
-		if t.labelsOnly.RuleViolations(without, rule)&^t.labelsOnly.RuleViolations(with, rule) != 0 || t.wouldOverload(rule) {
+		if t.labelsOnly.RuleViolations(without, rule)&^t.labelsOnly.RuleViolations(with, rule) != 0 {
 			return fmt.Sprintf("the other datanodes are not enough for the placement rule %s", t.settings.Rules[rule].Name)
 		}
 	}
@@ -177,23 +176,6 @@ func (t *removalSimulation) placeRegion(rules []int, abilities metasrvpb.Ability
 		r.Replicas = append(r.Replicas, best)
 	}
 	return r
-}
-
-// wouldOverload reports whether the removal would overload the datanodes that match the given
-// placement rule. The cluster-wide mean can hide such an overload.
-func (t *removalSimulation) wouldOverload(rule int) bool {
-	if !t.labelsOnly.NodeMatchesRule(rule, t.leavingIndex) {
-		return false
-	}
-	allowed := slices.DeleteFunc(slices.Clone(t.loads), func(n Node) bool { return !t.labelsOnly.NodeMatchesRule(rule, t.nodeIndexByID[n.ID]) })
-	if len(allowed) == len(t.loads) {
-		return false
-	}
-	for i := range allowed {
-		allowed[i].Leaving = allowed[i].Leaving || allowed[i].ID == t.id
-	}
-	s := sumNodes(allowed)
-	return max(maxLoad(s.history), s.peakLoadWithin(decision.MaxNodeAhead)) > scaleOutThreshold*s.capacity || maxLoad(s.peaks) > scaleInPeakThreshold*s.capacity
 }
 
 // moveReplica simulates moving r's replica off the leaving datanode. It returns why no datanode can

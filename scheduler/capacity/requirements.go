@@ -19,10 +19,13 @@ import (
 // unknownReplicationFactor is the value of Loop.maxReplicas before the first plan.
 const unknownReplicationFactor = 0
 
-// addSizingConstraints sets the node count limits, the highest replication factor and the reserved
-// throughput in o. It also drops dead datanodes that were already replaced.
+// addSizingConstraints sets the pools, the node count limits, the highest replication factor and
+// the reserved throughput in o. It also drops dead datanodes that were already replaced.
 func (l *Loop) addSizingConstraints(ctx context.Context, view state.View, settings decision.Settings, o *clusterObservation, now time.Time) error {
 	if err := o.dropReplacedNodes(view, now); err != nil {
+		return err
+	}
+	if err := l.addSurvey(ctx, view, settings, o, now); err != nil {
 		return err
 	}
 	placed, err := l.Placed.At(ctx, view)

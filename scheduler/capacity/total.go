@@ -64,6 +64,14 @@ func (t clusterTotals) peakLoadWithin(ahead time.Duration) float64 {
 	return peak
 }
 
+// highestLoad returns the highest mean load that counts for a removal. It looks at least
+// times.Ahead into the future, to keep a datanode that would soon have to be added again.
+func (t clusterTotals) highestLoad(times Timing) float64 {
+	return max(maxLoad(t.history), t.peakLoadWithin(max(times.Past, times.Ahead)))
+}
+
+func (t clusterTotals) highestPeak() float64 { return max(maxLoad(t.peaks), t.latest) }
+
 // utilisation returns load divided by the total capacity, or 0 if the capacity is unknown.
 func (t clusterTotals) utilisation(load float64) float64 {
 	if t.capacity == 0 {
