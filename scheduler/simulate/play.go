@@ -46,6 +46,9 @@ func playProduction(s *Scenario, adapt func(*productionPolicy) Policy) *Result {
 	live := newProductionPolicy(p)
 	r := p.run(adapt(live), live.observe)
 	r.SetBack = live.scheduler.DowngradeReason()
+	if why := live.platform.downgradeReason(); why != "" {
+		r.SetBack = why
+	}
 	return r
 }
 

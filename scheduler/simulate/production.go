@@ -22,6 +22,8 @@ type productionPolicy struct {
 	// records holds the registration record of each node.
 	records []*storagepb.NodeRecord
 	noise   *rand.Rand
+	// platform is nil without Scenario.Autoscale.
+	platform *platform
 }
 
 func newProductionPolicy(p *simulation) *productionPolicy {
@@ -55,6 +57,7 @@ func newProductionPolicy(p *simulation) *productionPolicy {
 		}
 		live.records = append(live.records, &storagepb.NodeRecord{Info: &metasrvpb.NodeInfo{KeepsLeases: true, Labels: n.labels(), Capacity: capacity, Abilities: abilities}})
 	}
+	live.platform = newPlatform(live)
 	return live
 }
 
@@ -79,12 +82,16 @@ func (p *productionPolicy) heartbeats() []heartbeat.NodeStatus {
 
 // observe feeds the scheduler the heartbeats of one warm-up step, without planning.
 func (p *productionPolicy) observe(at int64) {
-	p.scheduler.Observe(p.histories.wallTime(at+p.scenario.Step), p.heartbeats())
+	heartbeats := p.heartbeats()
+	p.platform.follow(at, heartbeats)
+	p.scheduler.Observe(p.histories.wallTime(at+p.scenario.Step), heartbeats)
 }
 
 // decide implements Policy. It passes the step's end as the scheduler's current time, because the
 // load history already covers the whole step.
 func (p *productionPolicy) decide(at int64, _ *balance.Cluster) (decided []balance.Decision) {
+	heartbeats := p.heartbeats()
+	p.platform.follow(at, heartbeats)
 	var running []autoadmin.Procedure
 	for _, c := range p.copies {
 		spec := &storagepb.ProcedureSpec{
@@ -101,7 +108,7 @@ func (p *productionPolicy) decide(at int64, _ *balance.Cluster) (decided []balan
 			ProcedureRecord: &storagepb.ProcedureRecord{Id: spec.RegionId, Spec: spec}, Leader: metasrv.NodeID(spec.NodeId),
 		})
 	}
-	for _, d := range p.scheduler.Round(p.histories.wallTime(at+p.scenario.Step), p.heartbeats(), running, p.tables) {
+	for _, d := range p.scheduler.Round(p.histories.wallTime(at+p.scenario.Step), heartbeats, running, p.tables) {
 		if d.Kind == metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION {
 			p.split(at, d)
 			continue

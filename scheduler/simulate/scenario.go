@@ -32,6 +32,9 @@ type Scenario struct {
 	// Split sets the policy split to auto. SplitMB is its size limit, or 0 for the default.
 	Split   bool    `json:"split,omitempty"`
 	SplitMB float64 `json:"split_mb,omitempty"`
+	// Autoscale sets the policy capacity to auto. A simulated platform follows its advice with the
+	// absent nodes that no event names.
+	Autoscale bool `json:"autoscale,omitempty"`
 }
 
 // Node is a datanode of a scenario.
