@@ -298,6 +298,9 @@ const (
 	AdviceCause_ADVICE_CAUSE_DEAD_NODE AdviceCause = 5
 	// A region has more than split_bytes. A split without a cause is for the load.
 	AdviceCause_ADVICE_CAUSE_REGION_SIZE AdviceCause = 6
+	// An overload lasts, because the replicas are too busy to share datanodes. The utilisations in
+	// the decision are those of the busiest datanode. From cluster version 5 on.
+	AdviceCause_ADVICE_CAUSE_BUSY_REPLICAS AdviceCause = 7
 )
 
 // Enum value maps for AdviceCause.
@@ -310,15 +313,17 @@ var (
 		4: "ADVICE_CAUSE_FAULTY_NODE",
 		5: "ADVICE_CAUSE_DEAD_NODE",
 		6: "ADVICE_CAUSE_REGION_SIZE",
+		7: "ADVICE_CAUSE_BUSY_REPLICAS",
 	}
 	AdviceCause_value = map[string]int32{
-		"ADVICE_CAUSE_UNSPECIFIED": 0,
-		"ADVICE_CAUSE_LOAD":        1,
-		"ADVICE_CAUSE_DISKS":       2,
-		"ADVICE_CAUSE_NUMBER":      3,
-		"ADVICE_CAUSE_FAULTY_NODE": 4,
-		"ADVICE_CAUSE_DEAD_NODE":   5,
-		"ADVICE_CAUSE_REGION_SIZE": 6,
+		"ADVICE_CAUSE_UNSPECIFIED":   0,
+		"ADVICE_CAUSE_LOAD":          1,
+		"ADVICE_CAUSE_DISKS":         2,
+		"ADVICE_CAUSE_NUMBER":        3,
+		"ADVICE_CAUSE_FAULTY_NODE":   4,
+		"ADVICE_CAUSE_DEAD_NODE":     5,
+		"ADVICE_CAUSE_REGION_SIZE":   6,
+		"ADVICE_CAUSE_BUSY_REPLICAS": 7,
 	}
 )
 
@@ -1025,6 +1030,11 @@ type Decision struct {
 	Cause     AdviceCause `protobuf:"varint,27,opt,name=cause,proto3,enum=metasrv.v1.AdviceCause" json:"cause,omitempty"`
 	// The second region of a merge. From cluster version 4 on.
 	OtherRegionId uint64 `protobuf:"varint,28,opt,name=other_region_id,json=otherRegionId,proto3" json:"other_region_id,omitempty"`
+	// How many more datanodes are needed, within the limits of the policy. 0 means 1. A platform may
+	// add fewer, and then gets further advice. The field expected is for one added datanode.
+	NeededNodes uint32 `protobuf:"varint,29,opt,name=needed_nodes,json=neededNodes,proto3" json:"needed_nodes,omitempty"`
+	// Where they are needed, the most urgent pool first. The counts add up to needed_nodes.
+	NeededPools   []*PoolNeed `protobuf:"bytes,30,rep,name=needed_pools,json=neededPools,proto3" json:"needed_pools,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1255,6 +1265,129 @@ func (x *Decision) GetOtherRegionId() uint64 {
 	return 0
 }
 
+func (x *Decision) GetNeededNodes() uint32 {
+	if x != nil {
+		return x.NeededNodes
+	}
+	return 0
+}
+
+func (x *Decision) GetNeededPools() []*PoolNeed {
+	if x != nil {
+		return x.NeededPools
+	}
+	return nil
+}
+
+// PoolNeed asks for more datanodes in a pool: the datanodes that certain replicas may use.
+type PoolNeed struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How many datanodes to add, of the pool's mean size.
+	Count uint32 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
+	// The value of their label zone. Empty: any zone that is not forbidden.
+	Zone string `protobuf:"bytes,2,opt,name=zone,proto3" json:"zone,omitempty"`
+	// Other labels that they must have.
+	Labels map[string]string `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Labels that they must not have, each as "name=value".
+	ForbiddenLabels []string `protobuf:"bytes,4,rep,name=forbidden_labels,json=forbiddenLabels,proto3" json:"forbidden_labels,omitempty"`
+	// Abilities that they must have.
+	Abilities []Ability   `protobuf:"varint,5,rep,packed,name=abilities,proto3,enum=metasrv.v1.Ability" json:"abilities,omitempty"`
+	Cause     AdviceCause `protobuf:"varint,6,opt,name=cause,proto3,enum=metasrv.v1.AdviceCause" json:"cause,omitempty"`
+	// How many such datanodes there were when the advice was given.
+	Datanodes uint32 `protobuf:"varint,7,opt,name=datanodes,proto3" json:"datanodes,omitempty"`
+	// What they could serve together, in read capacity units per second. If the disks are the cause,
+	// the bytes of replicas that they could hold. metasrv judges the added datanodes against it.
+	Capacity      float64 `protobuf:"fixed64,8,opt,name=capacity,proto3" json:"capacity,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PoolNeed) Reset() {
+	*x = PoolNeed{}
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PoolNeed) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PoolNeed) ProtoMessage() {}
+
+func (x *PoolNeed) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PoolNeed.ProtoReflect.Descriptor instead.
+func (*PoolNeed) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *PoolNeed) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *PoolNeed) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *PoolNeed) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *PoolNeed) GetForbiddenLabels() []string {
+	if x != nil {
+		return x.ForbiddenLabels
+	}
+	return nil
+}
+
+func (x *PoolNeed) GetAbilities() []Ability {
+	if x != nil {
+		return x.Abilities
+	}
+	return nil
+}
+
+func (x *PoolNeed) GetCause() AdviceCause {
+	if x != nil {
+		return x.Cause
+	}
+	return AdviceCause_ADVICE_CAUSE_UNSPECIFIED
+}
+
+func (x *PoolNeed) GetDatanodes() uint32 {
+	if x != nil {
+		return x.Datanodes
+	}
+	return 0
+}
+
+func (x *PoolNeed) GetCapacity() float64 {
+	if x != nil {
+		return x.Capacity
+	}
+	return 0
+}
+
 // Alternative is a change that was compared with a decision.
 type Alternative struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
@@ -1270,7 +1403,7 @@ type Alternative struct {
 
 func (x *Alternative) Reset() {
 	*x = Alternative{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[7]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1282,7 +1415,7 @@ func (x *Alternative) String() string {
 func (*Alternative) ProtoMessage() {}
 
 func (x *Alternative) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[7]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1295,7 +1428,7 @@ func (x *Alternative) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alternative.ProtoReflect.Descriptor instead.
 func (*Alternative) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{7}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Alternative) GetKind() DecisionKind {
@@ -1347,7 +1480,7 @@ type LoadBalance struct {
 
 func (x *LoadBalance) Reset() {
 	*x = LoadBalance{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[8]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1359,7 +1492,7 @@ func (x *LoadBalance) String() string {
 func (*LoadBalance) ProtoMessage() {}
 
 func (x *LoadBalance) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[8]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1372,7 +1505,7 @@ func (x *LoadBalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadBalance.ProtoReflect.Descriptor instead.
 func (*LoadBalance) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{8}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *LoadBalance) GetFromUtilisation() float64 {
@@ -1434,7 +1567,7 @@ type PolicyStatus struct {
 
 func (x *PolicyStatus) Reset() {
 	*x = PolicyStatus{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[9]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1446,7 +1579,7 @@ func (x *PolicyStatus) String() string {
 func (*PolicyStatus) ProtoMessage() {}
 
 func (x *PolicyStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[9]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1459,7 +1592,7 @@ func (x *PolicyStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyStatus.ProtoReflect.Descriptor instead.
 func (*PolicyStatus) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{9}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PolicyStatus) GetPolicy() SchedulerPolicy {
@@ -1562,7 +1695,7 @@ type GetSchedulerRequest struct {
 
 func (x *GetSchedulerRequest) Reset() {
 	*x = GetSchedulerRequest{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[10]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1574,7 +1707,7 @@ func (x *GetSchedulerRequest) String() string {
 func (*GetSchedulerRequest) ProtoMessage() {}
 
 func (x *GetSchedulerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[10]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1587,7 +1720,7 @@ func (x *GetSchedulerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSchedulerRequest.ProtoReflect.Descriptor instead.
 func (*GetSchedulerRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{10}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GetSchedulerRequest) GetHeader() *RequestHeader {
@@ -1611,7 +1744,7 @@ type GetSchedulerResponse struct {
 
 func (x *GetSchedulerResponse) Reset() {
 	*x = GetSchedulerResponse{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[11]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1623,7 +1756,7 @@ func (x *GetSchedulerResponse) String() string {
 func (*GetSchedulerResponse) ProtoMessage() {}
 
 func (x *GetSchedulerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[11]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1636,7 +1769,7 @@ func (x *GetSchedulerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSchedulerResponse.ProtoReflect.Descriptor instead.
 func (*GetSchedulerResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{11}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GetSchedulerResponse) GetHeader() *ResponseHeader {
@@ -1688,7 +1821,7 @@ type ConfigureSchedulerRequest struct {
 
 func (x *ConfigureSchedulerRequest) Reset() {
 	*x = ConfigureSchedulerRequest{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[12]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1700,7 +1833,7 @@ func (x *ConfigureSchedulerRequest) String() string {
 func (*ConfigureSchedulerRequest) ProtoMessage() {}
 
 func (x *ConfigureSchedulerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[12]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1713,7 +1846,7 @@ func (x *ConfigureSchedulerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureSchedulerRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureSchedulerRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{12}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ConfigureSchedulerRequest) GetHeader() *RequestHeader {
@@ -1895,7 +2028,7 @@ type SchedulerLimits struct {
 
 func (x *SchedulerLimits) Reset() {
 	*x = SchedulerLimits{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[13]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1907,7 +2040,7 @@ func (x *SchedulerLimits) String() string {
 func (*SchedulerLimits) ProtoMessage() {}
 
 func (x *SchedulerLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[13]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1920,7 +2053,7 @@ func (x *SchedulerLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchedulerLimits.ProtoReflect.Descriptor instead.
 func (*SchedulerLimits) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{13}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SchedulerLimits) GetCopiesPerNode() uint32 {
@@ -2019,7 +2152,7 @@ type TimeWindows struct {
 
 func (x *TimeWindows) Reset() {
 	*x = TimeWindows{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[14]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2031,7 +2164,7 @@ func (x *TimeWindows) String() string {
 func (*TimeWindows) ProtoMessage() {}
 
 func (x *TimeWindows) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[14]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2044,7 +2177,7 @@ func (x *TimeWindows) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimeWindows.ProtoReflect.Descriptor instead.
 func (*TimeWindows) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{14}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TimeWindows) GetWindows() []*TimeWindow {
@@ -2071,7 +2204,7 @@ type ConfigureSchedulerResponse struct {
 
 func (x *ConfigureSchedulerResponse) Reset() {
 	*x = ConfigureSchedulerResponse{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[15]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2083,7 +2216,7 @@ func (x *ConfigureSchedulerResponse) String() string {
 func (*ConfigureSchedulerResponse) ProtoMessage() {}
 
 func (x *ConfigureSchedulerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[15]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2096,7 +2229,7 @@ func (x *ConfigureSchedulerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureSchedulerResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureSchedulerResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{15}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ConfigureSchedulerResponse) GetHeader() *ResponseHeader {
@@ -2131,7 +2264,7 @@ type ListDecisionsRequest struct {
 
 func (x *ListDecisionsRequest) Reset() {
 	*x = ListDecisionsRequest{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[16]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2143,7 +2276,7 @@ func (x *ListDecisionsRequest) String() string {
 func (*ListDecisionsRequest) ProtoMessage() {}
 
 func (x *ListDecisionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[16]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2156,7 +2289,7 @@ func (x *ListDecisionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDecisionsRequest.ProtoReflect.Descriptor instead.
 func (*ListDecisionsRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{16}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListDecisionsRequest) GetHeader() *RequestHeader {
@@ -2222,7 +2355,7 @@ type ListDecisionsResponse struct {
 
 func (x *ListDecisionsResponse) Reset() {
 	*x = ListDecisionsResponse{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[17]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2234,7 +2367,7 @@ func (x *ListDecisionsResponse) String() string {
 func (*ListDecisionsResponse) ProtoMessage() {}
 
 func (x *ListDecisionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[17]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2247,7 +2380,7 @@ func (x *ListDecisionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDecisionsResponse.ProtoReflect.Descriptor instead.
 func (*ListDecisionsResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{17}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListDecisionsResponse) GetHeader() *ResponseHeader {
@@ -2281,7 +2414,7 @@ type GetDecisionRequest struct {
 
 func (x *GetDecisionRequest) Reset() {
 	*x = GetDecisionRequest{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[18]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2293,7 +2426,7 @@ func (x *GetDecisionRequest) String() string {
 func (*GetDecisionRequest) ProtoMessage() {}
 
 func (x *GetDecisionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[18]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2306,7 +2439,7 @@ func (x *GetDecisionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetDecisionRequest.ProtoReflect.Descriptor instead.
 func (*GetDecisionRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{18}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *GetDecisionRequest) GetHeader() *RequestHeader {
@@ -2333,7 +2466,7 @@ type GetDecisionResponse struct {
 
 func (x *GetDecisionResponse) Reset() {
 	*x = GetDecisionResponse{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[19]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2345,7 +2478,7 @@ func (x *GetDecisionResponse) String() string {
 func (*GetDecisionResponse) ProtoMessage() {}
 
 func (x *GetDecisionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[19]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2358,7 +2491,7 @@ func (x *GetDecisionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetDecisionResponse.ProtoReflect.Descriptor instead.
 func (*GetDecisionResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{19}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *GetDecisionResponse) GetHeader() *ResponseHeader {
@@ -2390,7 +2523,7 @@ type ReviewDecisionRequest struct {
 
 func (x *ReviewDecisionRequest) Reset() {
 	*x = ReviewDecisionRequest{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[20]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2402,7 +2535,7 @@ func (x *ReviewDecisionRequest) String() string {
 func (*ReviewDecisionRequest) ProtoMessage() {}
 
 func (x *ReviewDecisionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[20]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2415,7 +2548,7 @@ func (x *ReviewDecisionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewDecisionRequest.ProtoReflect.Descriptor instead.
 func (*ReviewDecisionRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{20}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ReviewDecisionRequest) GetHeader() *RequestHeader {
@@ -2463,7 +2596,7 @@ type ReviewDecisionResponse struct {
 
 func (x *ReviewDecisionResponse) Reset() {
 	*x = ReviewDecisionResponse{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[21]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2475,7 +2608,7 @@ func (x *ReviewDecisionResponse) String() string {
 func (*ReviewDecisionResponse) ProtoMessage() {}
 
 func (x *ReviewDecisionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[21]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2488,7 +2621,7 @@ func (x *ReviewDecisionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewDecisionResponse.ProtoReflect.Descriptor instead.
 func (*ReviewDecisionResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{21}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ReviewDecisionResponse) GetHeader() *ResponseHeader {
@@ -2519,7 +2652,7 @@ type ReportDecisionRequest struct {
 
 func (x *ReportDecisionRequest) Reset() {
 	*x = ReportDecisionRequest{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[22]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2531,7 +2664,7 @@ func (x *ReportDecisionRequest) String() string {
 func (*ReportDecisionRequest) ProtoMessage() {}
 
 func (x *ReportDecisionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[22]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2544,7 +2677,7 @@ func (x *ReportDecisionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDecisionRequest.ProtoReflect.Descriptor instead.
 func (*ReportDecisionRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{22}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ReportDecisionRequest) GetHeader() *RequestHeader {
@@ -2592,7 +2725,7 @@ type ReportDecisionResponse struct {
 
 func (x *ReportDecisionResponse) Reset() {
 	*x = ReportDecisionResponse{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[23]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2604,7 +2737,7 @@ func (x *ReportDecisionResponse) String() string {
 func (*ReportDecisionResponse) ProtoMessage() {}
 
 func (x *ReportDecisionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[23]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2617,7 +2750,7 @@ func (x *ReportDecisionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDecisionResponse.ProtoReflect.Descriptor instead.
 func (*ReportDecisionResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{23}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ReportDecisionResponse) GetHeader() *ResponseHeader {
@@ -2644,7 +2777,7 @@ type ExplainRegionRequest struct {
 
 func (x *ExplainRegionRequest) Reset() {
 	*x = ExplainRegionRequest{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[24]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2656,7 +2789,7 @@ func (x *ExplainRegionRequest) String() string {
 func (*ExplainRegionRequest) ProtoMessage() {}
 
 func (x *ExplainRegionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[24]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2669,7 +2802,7 @@ func (x *ExplainRegionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRegionRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRegionRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{24}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ExplainRegionRequest) GetHeader() *RequestHeader {
@@ -2703,7 +2836,7 @@ type ExplainRegionResponse struct {
 
 func (x *ExplainRegionResponse) Reset() {
 	*x = ExplainRegionResponse{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[25]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2715,7 +2848,7 @@ func (x *ExplainRegionResponse) String() string {
 func (*ExplainRegionResponse) ProtoMessage() {}
 
 func (x *ExplainRegionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[25]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2728,7 +2861,7 @@ func (x *ExplainRegionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRegionResponse.ProtoReflect.Descriptor instead.
 func (*ExplainRegionResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{25}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ExplainRegionResponse) GetHeader() *ResponseHeader {
@@ -2782,7 +2915,7 @@ type ReplicaExplanation struct {
 
 func (x *ReplicaExplanation) Reset() {
 	*x = ReplicaExplanation{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[26]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2794,7 +2927,7 @@ func (x *ReplicaExplanation) String() string {
 func (*ReplicaExplanation) ProtoMessage() {}
 
 func (x *ReplicaExplanation) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[26]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2807,7 +2940,7 @@ func (x *ReplicaExplanation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaExplanation.ProtoReflect.Descriptor instead.
 func (*ReplicaExplanation) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{26}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ReplicaExplanation) GetReplicaId() uint64 {
@@ -2910,7 +3043,7 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +
 	"\vForbidEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xaf\b\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8b\t\n" +
 	"\bDecision\x12\x1f\n" +
 	"\vdecision_id\x18\x01 \x01(\x04R\n" +
 	"decisionId\x123\n" +
@@ -2945,7 +3078,21 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\vretry_at_ms\x18\x19 \x01(\x03R\tretryAtMs\x12\x1c\n" +
 	"\tdatanodes\x18\x1a \x01(\rR\tdatanodes\x12-\n" +
 	"\x05cause\x18\x1b \x01(\x0e2\x17.metasrv.v1.AdviceCauseR\x05cause\x12&\n" +
-	"\x0fother_region_id\x18\x1c \x01(\x04R\rotherRegionId\"\xac\x01\n" +
+	"\x0fother_region_id\x18\x1c \x01(\x04R\rotherRegionId\x12!\n" +
+	"\fneeded_nodes\x18\x1d \x01(\rR\vneededNodes\x127\n" +
+	"\fneeded_pools\x18\x1e \x03(\v2\x14.metasrv.v1.PoolNeedR\vneededPools\"\xf0\x02\n" +
+	"\bPoolNeed\x12\x14\n" +
+	"\x05count\x18\x01 \x01(\rR\x05count\x12\x12\n" +
+	"\x04zone\x18\x02 \x01(\tR\x04zone\x128\n" +
+	"\x06labels\x18\x03 \x03(\v2 .metasrv.v1.PoolNeed.LabelsEntryR\x06labels\x12)\n" +
+	"\x10forbidden_labels\x18\x04 \x03(\tR\x0fforbiddenLabels\x121\n" +
+	"\tabilities\x18\x05 \x03(\x0e2\x13.metasrv.v1.AbilityR\tabilities\x12-\n" +
+	"\x05cause\x18\x06 \x01(\x0e2\x17.metasrv.v1.AdviceCauseR\x05cause\x12\x1c\n" +
+	"\tdatanodes\x18\a \x01(\rR\tdatanodes\x12\x1a\n" +
+	"\bcapacity\x18\b \x01(\x01R\bcapacity\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xac\x01\n" +
 	"\vAlternative\x12,\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x18.metasrv.v1.DecisionKindR\x04kind\x12\x1b\n" +
 	"\tregion_id\x18\x02 \x01(\x04R\bregionId\x12 \n" +
@@ -3116,7 +3263,7 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\x13DECISION_STATE_DONE\x10\x04\x12\x19\n" +
 	"\x15DECISION_STATE_FAILED\x10\x05\x12\x1b\n" +
 	"\x17DECISION_STATE_REJECTED\x10\x06\x12\x1a\n" +
-	"\x16DECISION_STATE_EXPIRED\x10\a*\xcb\x01\n" +
+	"\x16DECISION_STATE_EXPIRED\x10\a*\xeb\x01\n" +
 	"\vAdviceCause\x12\x1c\n" +
 	"\x18ADVICE_CAUSE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11ADVICE_CAUSE_LOAD\x10\x01\x12\x16\n" +
@@ -3124,7 +3271,8 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\x13ADVICE_CAUSE_NUMBER\x10\x03\x12\x1c\n" +
 	"\x18ADVICE_CAUSE_FAULTY_NODE\x10\x04\x12\x1a\n" +
 	"\x16ADVICE_CAUSE_DEAD_NODE\x10\x05\x12\x1c\n" +
-	"\x18ADVICE_CAUSE_REGION_SIZE\x10\x06*\x8b\x01\n" +
+	"\x18ADVICE_CAUSE_REGION_SIZE\x10\x06\x12\x1e\n" +
+	"\x1aADVICE_CAUSE_BUSY_REPLICAS\x10\a*\x8b\x01\n" +
 	"\x0fDecisionOutcome\x12 \n" +
 	"\x1cDECISION_OUTCOME_UNSPECIFIED\x10\x00\x12\x1d\n" +
 	"\x19DECISION_OUTCOME_ACCEPTED\x10\x01\x12\x19\n" +
@@ -3152,7 +3300,7 @@ func file_metasrv_v1_scheduler_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_v1_scheduler_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_metasrv_v1_scheduler_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_metasrv_v1_scheduler_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_metasrv_v1_scheduler_proto_goTypes = []any{
 	(SchedulerPolicy)(0),               // 0: metasrv.v1.SchedulerPolicy
 	(PolicyMode)(0),                    // 1: metasrv.v1.PolicyMode
@@ -3167,110 +3315,117 @@ var file_metasrv_v1_scheduler_proto_goTypes = []any{
 	(*TimeWindow)(nil),                 // 10: metasrv.v1.TimeWindow
 	(*PlacementRule)(nil),              // 11: metasrv.v1.PlacementRule
 	(*Decision)(nil),                   // 12: metasrv.v1.Decision
-	(*Alternative)(nil),                // 13: metasrv.v1.Alternative
-	(*LoadBalance)(nil),                // 14: metasrv.v1.LoadBalance
-	(*PolicyStatus)(nil),               // 15: metasrv.v1.PolicyStatus
-	(*GetSchedulerRequest)(nil),        // 16: metasrv.v1.GetSchedulerRequest
-	(*GetSchedulerResponse)(nil),       // 17: metasrv.v1.GetSchedulerResponse
-	(*ConfigureSchedulerRequest)(nil),  // 18: metasrv.v1.ConfigureSchedulerRequest
-	(*SchedulerLimits)(nil),            // 19: metasrv.v1.SchedulerLimits
-	(*TimeWindows)(nil),                // 20: metasrv.v1.TimeWindows
-	(*ConfigureSchedulerResponse)(nil), // 21: metasrv.v1.ConfigureSchedulerResponse
-	(*ListDecisionsRequest)(nil),       // 22: metasrv.v1.ListDecisionsRequest
-	(*ListDecisionsResponse)(nil),      // 23: metasrv.v1.ListDecisionsResponse
-	(*GetDecisionRequest)(nil),         // 24: metasrv.v1.GetDecisionRequest
-	(*GetDecisionResponse)(nil),        // 25: metasrv.v1.GetDecisionResponse
-	(*ReviewDecisionRequest)(nil),      // 26: metasrv.v1.ReviewDecisionRequest
-	(*ReviewDecisionResponse)(nil),     // 27: metasrv.v1.ReviewDecisionResponse
-	(*ReportDecisionRequest)(nil),      // 28: metasrv.v1.ReportDecisionRequest
-	(*ReportDecisionResponse)(nil),     // 29: metasrv.v1.ReportDecisionResponse
-	(*ExplainRegionRequest)(nil),       // 30: metasrv.v1.ExplainRegionRequest
-	(*ExplainRegionResponse)(nil),      // 31: metasrv.v1.ExplainRegionResponse
-	(*ReplicaExplanation)(nil),         // 32: metasrv.v1.ReplicaExplanation
-	nil,                                // 33: metasrv.v1.PlacementRule.RequireEntry
-	nil,                                // 34: metasrv.v1.PlacementRule.ForbidEntry
-	(*TableName)(nil),                  // 35: metasrv.v1.TableName
-	(*RequestHeader)(nil),              // 36: metasrv.v1.RequestHeader
-	(*ResponseHeader)(nil),             // 37: metasrv.v1.ResponseHeader
+	(*PoolNeed)(nil),                   // 13: metasrv.v1.PoolNeed
+	(*Alternative)(nil),                // 14: metasrv.v1.Alternative
+	(*LoadBalance)(nil),                // 15: metasrv.v1.LoadBalance
+	(*PolicyStatus)(nil),               // 16: metasrv.v1.PolicyStatus
+	(*GetSchedulerRequest)(nil),        // 17: metasrv.v1.GetSchedulerRequest
+	(*GetSchedulerResponse)(nil),       // 18: metasrv.v1.GetSchedulerResponse
+	(*ConfigureSchedulerRequest)(nil),  // 19: metasrv.v1.ConfigureSchedulerRequest
+	(*SchedulerLimits)(nil),            // 20: metasrv.v1.SchedulerLimits
+	(*TimeWindows)(nil),                // 21: metasrv.v1.TimeWindows
+	(*ConfigureSchedulerResponse)(nil), // 22: metasrv.v1.ConfigureSchedulerResponse
+	(*ListDecisionsRequest)(nil),       // 23: metasrv.v1.ListDecisionsRequest
+	(*ListDecisionsResponse)(nil),      // 24: metasrv.v1.ListDecisionsResponse
+	(*GetDecisionRequest)(nil),         // 25: metasrv.v1.GetDecisionRequest
+	(*GetDecisionResponse)(nil),        // 26: metasrv.v1.GetDecisionResponse
+	(*ReviewDecisionRequest)(nil),      // 27: metasrv.v1.ReviewDecisionRequest
+	(*ReviewDecisionResponse)(nil),     // 28: metasrv.v1.ReviewDecisionResponse
+	(*ReportDecisionRequest)(nil),      // 29: metasrv.v1.ReportDecisionRequest
+	(*ReportDecisionResponse)(nil),     // 30: metasrv.v1.ReportDecisionResponse
+	(*ExplainRegionRequest)(nil),       // 31: metasrv.v1.ExplainRegionRequest
+	(*ExplainRegionResponse)(nil),      // 32: metasrv.v1.ExplainRegionResponse
+	(*ReplicaExplanation)(nil),         // 33: metasrv.v1.ReplicaExplanation
+	nil,                                // 34: metasrv.v1.PlacementRule.RequireEntry
+	nil,                                // 35: metasrv.v1.PlacementRule.ForbidEntry
+	nil,                                // 36: metasrv.v1.PoolNeed.LabelsEntry
+	(*TableName)(nil),                  // 37: metasrv.v1.TableName
+	(Ability)(0),                       // 38: metasrv.v1.Ability
+	(*RequestHeader)(nil),              // 39: metasrv.v1.RequestHeader
+	(*ResponseHeader)(nil),             // 40: metasrv.v1.ResponseHeader
 }
 var file_metasrv_v1_scheduler_proto_depIdxs = []int32{
 	8,  // 0: metasrv.v1.SchedulerSettings.policies:type_name -> metasrv.v1.PolicySetting
 	10, // 1: metasrv.v1.SchedulerSettings.windows:type_name -> metasrv.v1.TimeWindow
 	11, // 2: metasrv.v1.SchedulerSettings.rules:type_name -> metasrv.v1.PlacementRule
 	7,  // 3: metasrv.v1.SchedulerSettings.pause:type_name -> metasrv.v1.SchedulerPause
-	35, // 4: metasrv.v1.SchedulerSettings.excluded_tables:type_name -> metasrv.v1.TableName
+	37, // 4: metasrv.v1.SchedulerSettings.excluded_tables:type_name -> metasrv.v1.TableName
 	0,  // 5: metasrv.v1.PolicySetting.policy:type_name -> metasrv.v1.SchedulerPolicy
 	1,  // 6: metasrv.v1.PolicySetting.mode:type_name -> metasrv.v1.PolicyMode
 	9,  // 7: metasrv.v1.PolicySetting.retry:type_name -> metasrv.v1.PolicyRetry
-	35, // 8: metasrv.v1.PlacementRule.table_name:type_name -> metasrv.v1.TableName
-	33, // 9: metasrv.v1.PlacementRule.require:type_name -> metasrv.v1.PlacementRule.RequireEntry
-	34, // 10: metasrv.v1.PlacementRule.forbid:type_name -> metasrv.v1.PlacementRule.ForbidEntry
+	37, // 8: metasrv.v1.PlacementRule.table_name:type_name -> metasrv.v1.TableName
+	34, // 9: metasrv.v1.PlacementRule.require:type_name -> metasrv.v1.PlacementRule.RequireEntry
+	35, // 10: metasrv.v1.PlacementRule.forbid:type_name -> metasrv.v1.PlacementRule.ForbidEntry
 	0,  // 11: metasrv.v1.Decision.policy:type_name -> metasrv.v1.SchedulerPolicy
 	2,  // 12: metasrv.v1.Decision.kind:type_name -> metasrv.v1.DecisionKind
 	3,  // 13: metasrv.v1.Decision.state:type_name -> metasrv.v1.DecisionState
-	35, // 14: metasrv.v1.Decision.table_name:type_name -> metasrv.v1.TableName
-	13, // 15: metasrv.v1.Decision.alternatives:type_name -> metasrv.v1.Alternative
-	14, // 16: metasrv.v1.Decision.before:type_name -> metasrv.v1.LoadBalance
-	14, // 17: metasrv.v1.Decision.expected:type_name -> metasrv.v1.LoadBalance
-	14, // 18: metasrv.v1.Decision.measured:type_name -> metasrv.v1.LoadBalance
+	37, // 14: metasrv.v1.Decision.table_name:type_name -> metasrv.v1.TableName
+	14, // 15: metasrv.v1.Decision.alternatives:type_name -> metasrv.v1.Alternative
+	15, // 16: metasrv.v1.Decision.before:type_name -> metasrv.v1.LoadBalance
+	15, // 17: metasrv.v1.Decision.expected:type_name -> metasrv.v1.LoadBalance
+	15, // 18: metasrv.v1.Decision.measured:type_name -> metasrv.v1.LoadBalance
 	4,  // 19: metasrv.v1.Decision.cause:type_name -> metasrv.v1.AdviceCause
-	2,  // 20: metasrv.v1.Alternative.kind:type_name -> metasrv.v1.DecisionKind
-	0,  // 21: metasrv.v1.PolicyStatus.policy:type_name -> metasrv.v1.SchedulerPolicy
-	1,  // 22: metasrv.v1.PolicyStatus.mode:type_name -> metasrv.v1.PolicyMode
-	36, // 23: metasrv.v1.GetSchedulerRequest.header:type_name -> metasrv.v1.RequestHeader
-	37, // 24: metasrv.v1.GetSchedulerResponse.header:type_name -> metasrv.v1.ResponseHeader
-	6,  // 25: metasrv.v1.GetSchedulerResponse.settings:type_name -> metasrv.v1.SchedulerSettings
-	15, // 26: metasrv.v1.GetSchedulerResponse.policies:type_name -> metasrv.v1.PolicyStatus
-	14, // 27: metasrv.v1.GetSchedulerResponse.balance:type_name -> metasrv.v1.LoadBalance
-	36, // 28: metasrv.v1.ConfigureSchedulerRequest.header:type_name -> metasrv.v1.RequestHeader
-	8,  // 29: metasrv.v1.ConfigureSchedulerRequest.policy:type_name -> metasrv.v1.PolicySetting
-	19, // 30: metasrv.v1.ConfigureSchedulerRequest.limits:type_name -> metasrv.v1.SchedulerLimits
-	20, // 31: metasrv.v1.ConfigureSchedulerRequest.windows:type_name -> metasrv.v1.TimeWindows
-	11, // 32: metasrv.v1.ConfigureSchedulerRequest.rule:type_name -> metasrv.v1.PlacementRule
-	7,  // 33: metasrv.v1.ConfigureSchedulerRequest.pause:type_name -> metasrv.v1.SchedulerPause
-	35, // 34: metasrv.v1.ConfigureSchedulerRequest.exclude_table:type_name -> metasrv.v1.TableName
-	35, // 35: metasrv.v1.ConfigureSchedulerRequest.include_table:type_name -> metasrv.v1.TableName
-	10, // 36: metasrv.v1.TimeWindows.windows:type_name -> metasrv.v1.TimeWindow
-	37, // 37: metasrv.v1.ConfigureSchedulerResponse.header:type_name -> metasrv.v1.ResponseHeader
-	6,  // 38: metasrv.v1.ConfigureSchedulerResponse.settings:type_name -> metasrv.v1.SchedulerSettings
-	36, // 39: metasrv.v1.ListDecisionsRequest.header:type_name -> metasrv.v1.RequestHeader
-	0,  // 40: metasrv.v1.ListDecisionsRequest.policy:type_name -> metasrv.v1.SchedulerPolicy
-	3,  // 41: metasrv.v1.ListDecisionsRequest.state:type_name -> metasrv.v1.DecisionState
-	37, // 42: metasrv.v1.ListDecisionsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	12, // 43: metasrv.v1.ListDecisionsResponse.decisions:type_name -> metasrv.v1.Decision
-	36, // 44: metasrv.v1.GetDecisionRequest.header:type_name -> metasrv.v1.RequestHeader
-	37, // 45: metasrv.v1.GetDecisionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	12, // 46: metasrv.v1.GetDecisionResponse.decision:type_name -> metasrv.v1.Decision
-	36, // 47: metasrv.v1.ReviewDecisionRequest.header:type_name -> metasrv.v1.RequestHeader
-	37, // 48: metasrv.v1.ReviewDecisionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	12, // 49: metasrv.v1.ReviewDecisionResponse.decision:type_name -> metasrv.v1.Decision
-	36, // 50: metasrv.v1.ReportDecisionRequest.header:type_name -> metasrv.v1.RequestHeader
-	5,  // 51: metasrv.v1.ReportDecisionRequest.outcome:type_name -> metasrv.v1.DecisionOutcome
-	37, // 52: metasrv.v1.ReportDecisionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	12, // 53: metasrv.v1.ReportDecisionResponse.decision:type_name -> metasrv.v1.Decision
-	36, // 54: metasrv.v1.ExplainRegionRequest.header:type_name -> metasrv.v1.RequestHeader
-	37, // 55: metasrv.v1.ExplainRegionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	32, // 56: metasrv.v1.ExplainRegionResponse.replicas:type_name -> metasrv.v1.ReplicaExplanation
-	12, // 57: metasrv.v1.ExplainRegionResponse.decisions:type_name -> metasrv.v1.Decision
-	16, // 58: metasrv.v1.Scheduler.GetScheduler:input_type -> metasrv.v1.GetSchedulerRequest
-	18, // 59: metasrv.v1.Scheduler.ConfigureScheduler:input_type -> metasrv.v1.ConfigureSchedulerRequest
-	22, // 60: metasrv.v1.Scheduler.ListDecisions:input_type -> metasrv.v1.ListDecisionsRequest
-	24, // 61: metasrv.v1.Scheduler.GetDecision:input_type -> metasrv.v1.GetDecisionRequest
-	26, // 62: metasrv.v1.Scheduler.ReviewDecision:input_type -> metasrv.v1.ReviewDecisionRequest
-	28, // 63: metasrv.v1.Scheduler.ReportDecision:input_type -> metasrv.v1.ReportDecisionRequest
-	30, // 64: metasrv.v1.Scheduler.ExplainRegion:input_type -> metasrv.v1.ExplainRegionRequest
-	17, // 65: metasrv.v1.Scheduler.GetScheduler:output_type -> metasrv.v1.GetSchedulerResponse
-	21, // 66: metasrv.v1.Scheduler.ConfigureScheduler:output_type -> metasrv.v1.ConfigureSchedulerResponse
-	23, // 67: metasrv.v1.Scheduler.ListDecisions:output_type -> metasrv.v1.ListDecisionsResponse
-	25, // 68: metasrv.v1.Scheduler.GetDecision:output_type -> metasrv.v1.GetDecisionResponse
-	27, // 69: metasrv.v1.Scheduler.ReviewDecision:output_type -> metasrv.v1.ReviewDecisionResponse
-	29, // 70: metasrv.v1.Scheduler.ReportDecision:output_type -> metasrv.v1.ReportDecisionResponse
-	31, // 71: metasrv.v1.Scheduler.ExplainRegion:output_type -> metasrv.v1.ExplainRegionResponse
-	65, // [65:72] is the sub-list for method output_type
-	58, // [58:65] is the sub-list for method input_type
-	58, // [58:58] is the sub-list for extension type_name
-	58, // [58:58] is the sub-list for extension extendee
-	0,  // [0:58] is the sub-list for field type_name
+	13, // 20: metasrv.v1.Decision.needed_pools:type_name -> metasrv.v1.PoolNeed
+	36, // 21: metasrv.v1.PoolNeed.labels:type_name -> metasrv.v1.PoolNeed.LabelsEntry
+	38, // 22: metasrv.v1.PoolNeed.abilities:type_name -> metasrv.v1.Ability
+	4,  // 23: metasrv.v1.PoolNeed.cause:type_name -> metasrv.v1.AdviceCause
+	2,  // 24: metasrv.v1.Alternative.kind:type_name -> metasrv.v1.DecisionKind
+	0,  // 25: metasrv.v1.PolicyStatus.policy:type_name -> metasrv.v1.SchedulerPolicy
+	1,  // 26: metasrv.v1.PolicyStatus.mode:type_name -> metasrv.v1.PolicyMode
+	39, // 27: metasrv.v1.GetSchedulerRequest.header:type_name -> metasrv.v1.RequestHeader
+	40, // 28: metasrv.v1.GetSchedulerResponse.header:type_name -> metasrv.v1.ResponseHeader
+	6,  // 29: metasrv.v1.GetSchedulerResponse.settings:type_name -> metasrv.v1.SchedulerSettings
+	16, // 30: metasrv.v1.GetSchedulerResponse.policies:type_name -> metasrv.v1.PolicyStatus
+	15, // 31: metasrv.v1.GetSchedulerResponse.balance:type_name -> metasrv.v1.LoadBalance
+	39, // 32: metasrv.v1.ConfigureSchedulerRequest.header:type_name -> metasrv.v1.RequestHeader
+	8,  // 33: metasrv.v1.ConfigureSchedulerRequest.policy:type_name -> metasrv.v1.PolicySetting
+	20, // 34: metasrv.v1.ConfigureSchedulerRequest.limits:type_name -> metasrv.v1.SchedulerLimits
+	21, // 35: metasrv.v1.ConfigureSchedulerRequest.windows:type_name -> metasrv.v1.TimeWindows
+	11, // 36: metasrv.v1.ConfigureSchedulerRequest.rule:type_name -> metasrv.v1.PlacementRule
+	7,  // 37: metasrv.v1.ConfigureSchedulerRequest.pause:type_name -> metasrv.v1.SchedulerPause
+	37, // 38: metasrv.v1.ConfigureSchedulerRequest.exclude_table:type_name -> metasrv.v1.TableName
+	37, // 39: metasrv.v1.ConfigureSchedulerRequest.include_table:type_name -> metasrv.v1.TableName
+	10, // 40: metasrv.v1.TimeWindows.windows:type_name -> metasrv.v1.TimeWindow
+	40, // 41: metasrv.v1.ConfigureSchedulerResponse.header:type_name -> metasrv.v1.ResponseHeader
+	6,  // 42: metasrv.v1.ConfigureSchedulerResponse.settings:type_name -> metasrv.v1.SchedulerSettings
+	39, // 43: metasrv.v1.ListDecisionsRequest.header:type_name -> metasrv.v1.RequestHeader
+	0,  // 44: metasrv.v1.ListDecisionsRequest.policy:type_name -> metasrv.v1.SchedulerPolicy
+	3,  // 45: metasrv.v1.ListDecisionsRequest.state:type_name -> metasrv.v1.DecisionState
+	40, // 46: metasrv.v1.ListDecisionsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	12, // 47: metasrv.v1.ListDecisionsResponse.decisions:type_name -> metasrv.v1.Decision
+	39, // 48: metasrv.v1.GetDecisionRequest.header:type_name -> metasrv.v1.RequestHeader
+	40, // 49: metasrv.v1.GetDecisionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	12, // 50: metasrv.v1.GetDecisionResponse.decision:type_name -> metasrv.v1.Decision
+	39, // 51: metasrv.v1.ReviewDecisionRequest.header:type_name -> metasrv.v1.RequestHeader
+	40, // 52: metasrv.v1.ReviewDecisionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	12, // 53: metasrv.v1.ReviewDecisionResponse.decision:type_name -> metasrv.v1.Decision
+	39, // 54: metasrv.v1.ReportDecisionRequest.header:type_name -> metasrv.v1.RequestHeader
+	5,  // 55: metasrv.v1.ReportDecisionRequest.outcome:type_name -> metasrv.v1.DecisionOutcome
+	40, // 56: metasrv.v1.ReportDecisionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	12, // 57: metasrv.v1.ReportDecisionResponse.decision:type_name -> metasrv.v1.Decision
+	39, // 58: metasrv.v1.ExplainRegionRequest.header:type_name -> metasrv.v1.RequestHeader
+	40, // 59: metasrv.v1.ExplainRegionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	33, // 60: metasrv.v1.ExplainRegionResponse.replicas:type_name -> metasrv.v1.ReplicaExplanation
+	12, // 61: metasrv.v1.ExplainRegionResponse.decisions:type_name -> metasrv.v1.Decision
+	17, // 62: metasrv.v1.Scheduler.GetScheduler:input_type -> metasrv.v1.GetSchedulerRequest
+	19, // 63: metasrv.v1.Scheduler.ConfigureScheduler:input_type -> metasrv.v1.ConfigureSchedulerRequest
+	23, // 64: metasrv.v1.Scheduler.ListDecisions:input_type -> metasrv.v1.ListDecisionsRequest
+	25, // 65: metasrv.v1.Scheduler.GetDecision:input_type -> metasrv.v1.GetDecisionRequest
+	27, // 66: metasrv.v1.Scheduler.ReviewDecision:input_type -> metasrv.v1.ReviewDecisionRequest
+	29, // 67: metasrv.v1.Scheduler.ReportDecision:input_type -> metasrv.v1.ReportDecisionRequest
+	31, // 68: metasrv.v1.Scheduler.ExplainRegion:input_type -> metasrv.v1.ExplainRegionRequest
+	18, // 69: metasrv.v1.Scheduler.GetScheduler:output_type -> metasrv.v1.GetSchedulerResponse
+	22, // 70: metasrv.v1.Scheduler.ConfigureScheduler:output_type -> metasrv.v1.ConfigureSchedulerResponse
+	24, // 71: metasrv.v1.Scheduler.ListDecisions:output_type -> metasrv.v1.ListDecisionsResponse
+	26, // 72: metasrv.v1.Scheduler.GetDecision:output_type -> metasrv.v1.GetDecisionResponse
+	28, // 73: metasrv.v1.Scheduler.ReviewDecision:output_type -> metasrv.v1.ReviewDecisionResponse
+	30, // 74: metasrv.v1.Scheduler.ReportDecision:output_type -> metasrv.v1.ReportDecisionResponse
+	32, // 75: metasrv.v1.Scheduler.ExplainRegion:output_type -> metasrv.v1.ExplainRegionResponse
+	69, // [69:76] is the sub-list for method output_type
+	62, // [62:69] is the sub-list for method input_type
+	62, // [62:62] is the sub-list for extension type_name
+	62, // [62:62] is the sub-list for extension extendee
+	0,  // [0:62] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_scheduler_proto_init() }
@@ -3281,7 +3436,7 @@ func file_metasrv_v1_scheduler_proto_init() {
 	file_metasrv_v1_header_proto_init()
 	file_metasrv_v1_method_spec_proto_init()
 	file_metasrv_v1_table_proto_init()
-	file_metasrv_v1_scheduler_proto_msgTypes[12].OneofWrappers = []any{
+	file_metasrv_v1_scheduler_proto_msgTypes[13].OneofWrappers = []any{
 		(*ConfigureSchedulerRequest_Policy)(nil),
 		(*ConfigureSchedulerRequest_Limits)(nil),
 		(*ConfigureSchedulerRequest_Windows)(nil),
@@ -3292,14 +3447,14 @@ func file_metasrv_v1_scheduler_proto_init() {
 		(*ConfigureSchedulerRequest_ExcludeTable)(nil),
 		(*ConfigureSchedulerRequest_IncludeTable)(nil),
 	}
-	file_metasrv_v1_scheduler_proto_msgTypes[13].OneofWrappers = []any{}
+	file_metasrv_v1_scheduler_proto_msgTypes[14].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_scheduler_proto_rawDesc), len(file_metasrv_v1_scheduler_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   29,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
