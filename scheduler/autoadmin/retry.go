@@ -45,7 +45,7 @@ func scheduleRetry(previous *metasrvpb.PolicyRetry, now time.Time) *metasrvpb.Po
 func (b *balancer) planRetry(now time.Time, p *metasrvpb.PolicySetting, canStore bool) *metasrvpb.PolicySetting {
 	known := cmp.Or(p.Retry, b.retries[p.Policy])
 	ended := &metasrvpb.PolicyRetry{LastAtMs: now.UnixMilli(), BackoffMs: known.GetBackoffMs()}
-	if !isSetBack(p) {
+	if !isSetBack(p) || p.Reason == decision.ReasonPlatformGone {
 		if p.Reason != reasonRetrying {
 			delete(b.retries, p.Policy)
 		} else if b.retries[p.Policy].GetNextAtMs() != 0 {

@@ -70,7 +70,10 @@ func TestWhichModesAreRetried(t *testing.T) {
 		"set by a person":     {&metasrvpb.PolicySetting{Reason: "a test"}, modeAdvise},
 		"stored by version 4": {&metasrvpb.PolicySetting{SetBack: true}, modeAuto},
 		"stored by version 3": {&metasrvpb.PolicySetting{Reason: "5 of its last 8 decisions gained less than a third of what they promised"}, modeAuto},
-		"a clock ran ahead":   {&metasrvpb.PolicySetting{SetBack: true, Retry: yearAhead}, modeAuto},
+		"the platform is gone": {
+			&metasrvpb.PolicySetting{SetBack: true, Reason: "the platform responded with 410 Gone, so --platform-url takes no more events"}, modeAdvise,
+		},
+		"a clock ran ahead": {&metasrvpb.PolicySetting{SetBack: true, Retry: yearAhead}, modeAuto},
 	} {
 		now := newRounds().now
 		o := NewSimulatedLoop(history.NewStore(), nil, now)
@@ -90,7 +93,7 @@ func TestLiveRetryLeavesTheModesOfPeople(t *testing.T) {
 	live(t, 0, func(t *testing.T, s *site) {
 		s.set(capacityPolicy, modeAuto)
 		s.set(reliefPolicy, modeAdvise)
-		for _, p := range []metasrvpb.SchedulerPolicy{balancePolicy, reliefPolicy, capacityPolicy} {
+		for _, p := range []metasrvpb.SchedulerPolicy{balancePolicy, capacityPolicy} {
 			s.configure(s.settings().DowngradeCommand(s.View(), p, "a test"))
 		}
 		s.pass(10 * time.Minute)

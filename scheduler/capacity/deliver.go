@@ -69,7 +69,7 @@ func (l *Loop) scheduleRetry(ctx context.Context, settings decision.Settings, d 
 	}
 	if r.status == http.StatusGone {
 		l.retryNotBefore = now.Add(roundPeriod) // the next round withdraws the other advice
-		if err := l.downgradePolicy(ctx, settings, "the platform responded with 410 Gone, so --platform-url takes no more events"); err != nil {
+		if err := l.downgradePolicy(ctx, settings, decision.ReasonPlatformGone); err != nil {
 			return err
 		}
 		return l.finishDecision(ctx, d, stateExpired, note, now)

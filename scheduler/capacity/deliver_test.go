@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/internal/suite"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/scheduler/internal/termtest"
 )
 
@@ -38,5 +39,16 @@ func TestGonePlatformGetsNoMoreEvents(t *testing.T) {
 		p.setMode(modeAuto)
 		p.advanceTime(time.Minute)
 		p.wantSent(kindAdd, kindAdd)
+	})
+}
+
+// The status and the alert report a platform that is gone, also if a person approves each decision.
+func TestGonePlatformIsReportedInModeAdvise(t *testing.T) {
+	withEvenCluster(t, advising, 3, 2700, func(_ *testing.T, p *evenCluster) {
+		p.status = http.StatusGone
+		p.advanceTime(warmUp + time.Minute)
+		p.MustPropose(storagepb.CommandKind_COMMAND_KIND_REVIEW_DECISION, &storagepb.ReviewDecision{DecisionId: 1, Approve: true, Reviewer: "ann"})
+		p.advanceTime(time.Minute)
+		p.wantSetBack("410 Gone")
 	})
 }

@@ -131,10 +131,9 @@ func setMode(s *metasrvpb.SchedulerSettings, p *metasrvpb.PolicySetting, cluster
 	return nil
 }
 
-// keepsBackoff reports whether next is a setback, or only confirms the mode "auto". Any other
-// change is a person's choice, and resets the backoff.
+// keepsBackoff reports whether next is a setback from the mode "auto", or only confirms that mode.
 func keepsBackoff(old, next *metasrvpb.PolicySetting) bool {
-	return next.SetBack || old.Mode == metasrvpb.PolicyMode_POLICY_MODE_AUTO && next.Mode == old.Mode
+	return old.Mode == metasrvpb.PolicyMode_POLICY_MODE_AUTO && (next.SetBack || next.Mode == old.Mode)
 }
 
 func setLimits(s *metasrvpb.SchedulerSettings, l *metasrvpb.SchedulerLimits) error {

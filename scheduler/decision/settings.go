@@ -107,14 +107,17 @@ func (s Settings) Mode(policy metasrvpb.SchedulerPolicy) metasrvpb.PolicyMode {
 	return metasrvpb.PolicyMode_POLICY_MODE_OFF
 }
 
+// ReasonPlatformGone is the reason for the only setback that is never retried. The platform has
+// asked for no more events, and the mode may have been "advise" before. Stored settings have this
+// text, so it must not change.
+const ReasonPlatformGone = "the platform responded with 410 Gone, so --platform-url takes no more events"
+
 // DowngradeCommand returns the command that switches policy to "advise" mode. The command fails if
-// the settings have changed since s was read from v. A mode that a person has lowered is not marked
-// as set back, so it never returns to "auto" by itself.
+// the settings have changed since s was read from v. The policy returns to "auto" after a backoff,
+// unless why is ReasonPlatformGone.
 func (s Settings) DowngradeCommand(v state.View, policy metasrvpb.SchedulerPolicy, why string) *storagepb.ConfigureScheduler {
-	i := policyIndex(s.Policies, policy)
-	wasAuto := i >= 0 && (s.Policies[i].Mode == metasrvpb.PolicyMode_POLICY_MODE_AUTO || s.Policies[i].SetBack)
 	return &storagepb.ConfigureScheduler{Version: s.Version, Change: &storagepb.ConfigureScheduler_Policy{Policy: &metasrvpb.PolicySetting{
-		Policy: policy, Mode: metasrvpb.PolicyMode_POLICY_MODE_ADVISE, Reason: why, SetBack: wasAuto && v.ClusterVersion() >= OperatorControlsVersion,
+		Policy: policy, Mode: metasrvpb.PolicyMode_POLICY_MODE_ADVISE, Reason: why, SetBack: v.ClusterVersion() >= OperatorControlsVersion,
 	}}}
 }
 
