@@ -50,7 +50,7 @@ func (o *snapshot) stopFollowing() step {
 		return step{}
 	case len(o.cluster.advice) > 0:
 		return refuse(o.cluster.advice[0], "autoscaling was turned off")
-	case ownsMode || o.cluster.capacity.GetSetBack(): // or else metasrv would return it to auto
+	case ownsMode || o.cluster.capacity.GetSetBack() || o.cluster.capacity.GetMode() == modeAuto: // a setback and its retry replace the reason
 		return firstOf(o.setLimits(), setMode("letting the capacity policy only advise", modeAdvise, "autoscaling was turned off"))
 	}
 	return o.setLimits()
