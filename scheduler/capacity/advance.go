@@ -91,6 +91,8 @@ func (l *Loop) withdrawReason(o clusterObservation, settings decision.Settings, 
 		return "the scheduler was paused"
 	case d.Kind == kindAdd && settings.MaxDatanodes != 0 && sumNodes(o.Nodes).count >= int(settings.MaxDatanodes):
 		return "the maximum of datanodes is reached"
+	case d.Kind == kindAdd && d.State != stateProposed && settings.MaxDatanodes != 0 && len(o.nodesOf(nil))+int(d.NeededNodes) > int(settings.MaxDatanodes):
+		return "so many datanodes would exceed the maximum"
 	case d.Kind == kindRemove && d.State != stateProposed && o.Unheard && now.Sub(l.termStart) >= l.LoadWindow():
 		return "a datanode is silent"
 	case !l.isStillValid(o, d, TimingOf(settings), now):
@@ -116,7 +118,7 @@ func (l *Loop) isStillValid(o clusterObservation, d *metasrvpb.Decision, t Timin
 		return true
 	}
 	_, ok := reevaluateAdvice(now, o.Cluster, t, d.Kind, node)
-	return ok
+	return ok && (d.State == stateProposed || !o.asksForTooMany(d, t, now)) // each plan updates a proposal
 }
 
 // isMissingHeartbeats reports whether datanode id has stopped sending heartbeats. It returns false

@@ -76,6 +76,24 @@ func (c Cluster) shortages(now time.Time, times Timing, slack float64) (all []sh
 	return all
 }
 
+// asksForTooMany reports whether the pools of d now need less than half of its datanodes.
+func (c Cluster) asksForTooMany(d *metasrvpb.Decision, times Timing, now time.Time) bool {
+	if len(d.NeededPools) == 0 {
+		return false
+	}
+	var asked []Node
+	for _, need := range d.NeededPools {
+		asked = append(asked, c.nodesOf(need)...)
+	}
+	needed := 0
+	for _, s := range c.shortages(now, times, hysteresis) {
+		if slices.ContainsFunc(asked, s.pool.contains) {
+			needed += s.count
+		}
+	}
+	return 2*needed < int(d.NeededNodes)
+}
+
 // indexOfPool returns the index of the need for the same pool as need, or -1.
 func indexOfPool(all []*metasrvpb.PoolNeed, need *metasrvpb.PoolNeed) int {
 	return slices.IndexFunc(all, func(other *metasrvpb.PoolNeed) bool { return other.Phrase() == need.Phrase() })

@@ -44,10 +44,11 @@ func (l *Loop) planScaling(ctx context.Context, open []*metasrvpb.Decision, now 
 		if err != nil {
 			return err
 		}
-		if why == "" {
+		if why != "" {
+			l.heldBack = append(l.heldBack, why)
+		} else if !TimingOf(settings).inCooldown(now, a, earlier) { // the limits may have left only refused pools
 			return l.recordAdvice(ctx, settings, a, now)
 		}
-		l.heldBack = append(l.heldBack, why)
 	}
 	return nil
 }
