@@ -8,6 +8,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
 const (
@@ -87,6 +88,8 @@ type Node struct {
 
 	labels    map[string]string
 	abilities metasrvpb.AbilitySet
+	// reservable is the throughput that tables may reserve, or zero if it is unknown.
+	reservable placement.Throughput
 	// recent is the mean load of the last load window.
 	recent float64
 	// saturated is true if the datanode may serve less than is asked of it. copying is true if a

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/scheduler/decision"
+	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
 // shortageOf returns what p needs beyond the joining datanodes. c is the part of the cluster within
@@ -43,6 +44,10 @@ func (c Cluster) shortageOf(now time.Time, p *pool, joining []Node, times Timing
 			Kind: kindAdd, Cause: causeDisks, Needed: now, Before: used, After: t.utilisationAfterAdd(used),
 			Why: fmt.Sprintf("the disks of %s are filled to %.0f %% on average", subject, 100*used),
 		}, roundUp((bytes/(scaleOutDiskThreshold-slack)-size)/float64(s.typical.DiskBytes)))
+	}
+	if why, wanted := c.requiredSize(p); wanted > t.count {
+		used := t.utilisation(t.load)
+		consider(Advice{Kind: kindAdd, Cause: causeNodeCount, Needed: now, Before: used, After: t.utilisationAfterAdd(used), Why: why}, wanted-t.count-len(joining))
 	}
 	if !c.Unmeasured && t.capacity > 0 {
 		s.Forecast = t.forecast()
@@ -113,6 +118,36 @@ func (c Cluster) adviseAddForNumber(now time.Time) (a Advice, missing int) {
 		a.Why = fmt.Sprintf("tables have reserved %.0f %% of what %d datanodes can serve", 100*c.Reserved, t.count)
 	}
 	return a, max(c.Min, c.Replicas, roundUp(c.Reserved*float64(count))) - count
+}
+
+// requiredSize returns how many datanodes p needs for the replication factors and the reservations
+// of its tables. c is the part of the cluster within p. It leaves the whole cluster to
+// adviseAddForNumber, and waits until silent and dead datanodes return or are replaced.
+func (c Cluster) requiredSize(p *pool) (why string, size int) {
+	if p.specificity() == 0 || c.Silent+len(c.Dead) > 0 {
+		return "", 0
+	}
+	count, share := len(c.nodesOf(nil)), c.reservedShare(p)
+	if size = roundUp(share * float64(count)); size > p.maxReplicas {
+		return fmt.Sprintf("tables have reserved %.0f %% of what %s can serve", 100*share, p.describe(count)), size
+	}
+	return fmt.Sprintf("the cluster has %s, and a table wants %d replicas", p.describe(count), p.maxReplicas), p.maxReplicas
+}
+
+// reservedShare returns the reserved fraction of the throughput of p, or 0 if that is unknown.
+func (c Cluster) reservedShare(p *pool) float64 {
+	var reserved, capacity placement.Throughput
+	for _, n := range c.Nodes {
+		reserved = reserved.Plus(1, p.confined[n.ID].reserved)
+		if n.Leaving {
+			continue
+		}
+		if n.reservable.RCUs == 0 || n.reservable.WCUs == 0 {
+			return 0
+		}
+		capacity = capacity.Plus(1, n.reservable)
+	}
+	return max(reserved.RCUs/capacity.RCUs, reserved.WCUs/capacity.WCUs)
 }
 
 // adviseAddForLoad returns advice to add a datanode if the mean utilisation exceeds limit now or

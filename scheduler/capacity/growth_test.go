@@ -72,6 +72,13 @@ func TestJudgementOfAddedDatanodes(t *testing.T) {
 			l.table(tableLayout{writes: rising(min(n, 6))}, l.add(6 + n)[:6])
 			l.nodes[0].copying = true
 		}, ""},
+		"replicas get their datanodes": {func(l *layout, n int) {
+			l.add(5)
+			l.table(tableLayout{rules: requires("tier=hot")}, slices.Repeat([][]int{l.add(1+n, "tier=hot")}, 5)...)
+		}, ""},
+		"replicas get the wrong tier": {func(l *layout, n int) {
+			l.table(tableLayout{rules: requires("tier=hot")}, l.add(2, "tier=hot"), l.add(1+n), l.add(1))
+		}, "none of the last 3 added datanodes is a datanode with tier=hot"},
 		"others fill the disks": {func(l *layout, n int) {
 			for _, i := range l.tier("hot", 6+n, 0, 60) {
 				l.nodes[i].DiskUsed = 900

@@ -242,7 +242,7 @@ func nodeOf(s heartbeat.NodeStatus, w *nodeHealth) Node {
 		ID: s.ID, Zone: info.GetLabels()[zoneLabel], Leaving: isLeaving(s.Record), Ordinal: ordinalOf(s.Record),
 		DiskBytes: info.GetCapacity().GetDiskBytes(), DiskUsed: s.Stat.GetDiskUsedBytes(),
 		Speed: w.relative, SlowFor: w.slowFor, Failing: w.lastFailure, FailingFor: w.failingFor,
-		labels: info.GetLabels(), abilities: metasrvpb.AbilitiesOf(info.GetAbilities()...), refusedAt: w.refusedAt,
+		labels: info.GetLabels(), abilities: metasrvpb.AbilitiesOf(info.GetAbilities()...), reservable: capacityOf(s), refusedAt: w.refusedAt,
 	}
 }
 

@@ -100,6 +100,8 @@ type pool struct {
 	members nodeSet
 	// isTier is true if the pool has all datanodes that some table may use.
 	isTier bool
+	// maxReplicas is the highest replication factor of those tables.
+	maxReplicas int
 	// confined has the demand on each datanode that must be served in the pool.
 	confined map[metasrv.NodeID]demand
 	// busy lists the busy replicas among that demand.
@@ -120,6 +122,9 @@ func (p *pool) describe(count int) string {
 	if len(p.selectors[0].except) > 0 {
 		noun = "smaller datanodes"
 	}
+	if count == 1 {
+		noun = strings.TrimSuffix(noun, "s")
+	}
 	return strings.TrimSpace(fmt.Sprintf("%d %s %s", count, noun, strings.Join(phrases, " or ")))
 }
 
@@ -128,7 +133,7 @@ func (p *pool) describe(count int) string {
 func combinePools(basic []*pool) []*pool {
 	all := make([]*pool, len(basic))
 	for i, p := range basic {
-		all[i] = &pool{selectors: p.selectors, members: p.members, isTier: p.isTier}
+		all[i] = &pool{selectors: p.selectors, members: p.members, isTier: p.isTier, maxReplicas: p.maxReplicas}
 	}
 	for i := 0; i < len(all); i++ {
 		for _, other := range basic {
@@ -187,7 +192,7 @@ func (c Cluster) within(p *pool) Cluster {
 	for _, n := range all {
 		load, disk := c.confinedShares(p, n)
 		isMember := p.contains(n)
-		if !isMember && load == 0 && disk == 0 {
+		if !isMember && p.confined[n.ID] == (demand{}) {
 			continue
 		}
 		n.Leaving = n.Leaving || !isMember

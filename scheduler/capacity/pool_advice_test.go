@@ -13,6 +13,31 @@ import (
 	"github.com/metasrv/metasrv/scheduler/history"
 )
 
+// A rule allows two of four idle datanodes.
+func TestAdviceForWhatTablesRequireOfAPool(t *testing.T) {
+	for want, prepare := range map[string]func(*evenCluster){
+		"2 datanodes with country=de, and a table wants 3 replicas; the cluster needs 1 more with country=de": func(p *evenCluster) {
+			p.CreateTable("t", 1, 1, 2, 3)
+		},
+		"reserved 160 % of what 2 datanodes with country=de can serve; the cluster needs 2 more with country=de": func(p *evenCluster) {
+			p.reserve("3200")
+		},
+	} {
+		withEvenCluster(t, modeAuto, 4, 400, func(_ *testing.T, p *evenCluster) {
+			p.change = func(id metasrv.NodeID, r *metasrvpb.HeartbeatRequest) {
+				if id <= 2 {
+					r.Node.Labels = labelsOf("country=de")
+				}
+			}
+			prepare(p)
+			rule := &metasrvpb.PlacementRule{Name: "law", Require: labelsOf("country=de")}
+			p.configure(&storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_Rule{Rule: rule}})
+			p.advanceTime(warmUp + time.Minute)
+			p.wantLatest(stateRunning, want)
+		})
+	}
+}
+
 // The platform is down while three datanodes are needed.
 func TestAdviceForTooManyDatanodesExpires(t *testing.T) {
 	for want, change := range map[string]func(*evenCluster){

@@ -140,6 +140,9 @@ func isSameShortage(a, b []*metasrvpb.PoolNeed) bool {
 // count that left the utilisation above the threshold. An addition that has helped ends the series,
 // so older failures alone never set the policy back.
 func (o clusterObservation) whyScaleOutIneffective(changes []*metasrvpb.Decision, settings decision.Settings, now time.Time) string {
+	if len(changes) > 0 && causeOf(changes[0]) == causeNodeCount {
+		return o.whyPoolsHaveNotGrown(changes)
+	}
 	size, added := clusterSize(o.statuses), 0
 	for _, d := range changes {
 		needs, limit, what := o.needsOf(d), scaleOutThreshold, "load"
@@ -168,6 +171,25 @@ func (o clusterObservation) whyScaleOutIneffective(changes []*metasrvpb.Decision
 			return fmt.Sprintf("the last %d added datanodes should have taken %.0f %% of the %s off the %s, but took %.0f %%",
 				added, 100*r.expected, what, strings.TrimSpace("former datanodes "+needs[0].Phrase()), 100*r.achieved)
 		}
+	}
+	return ""
+}
+
+// whyPoolsHaveNotGrown judges additions for replication factors and reservations. They fail if the
+// platform starts datanodes outside the pools.
+func (o clusterObservation) whyPoolsHaveNotGrown(changes []*metasrvpb.Decision) string {
+	hasGrown := func(need *metasrvpb.PoolNeed) bool {
+		return need.Phrase() == "" || len(o.nodesOf(need))+o.Silent+len(o.Dead) > int(need.Datanodes)
+	}
+	size, added := clusterSize(o.statuses), 0
+	for _, d := range changes {
+		if !isSameShortage(changes[0].NeededPools, d.NeededPools) || slices.ContainsFunc(d.NeededPools, hasGrown) {
+			break
+		}
+		if added += addedFor(d, size); added >= minAdditionsToEvaluate {
+			return fmt.Sprintf("none of the last %d added datanodes is a datanode %s", added, d.NeededPools[0].Phrase())
+		}
+		size = int(d.Datanodes)
 	}
 	return ""
 }

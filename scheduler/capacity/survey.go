@@ -11,11 +11,14 @@ import (
 )
 
 // demand is what some replicas need. The unit of load is that of Node.Capacity.
-type demand struct{ load, bytes, replicas float64 }
+type demand struct {
+	load, bytes, replicas float64
+	reserved              placement.Throughput
+}
 
 // plus returns d + factor × other.
 func (d demand) plus(factor float64, other demand) demand {
-	return demand{d.load + factor*other.load, d.bytes + factor*other.bytes, d.replicas + factor*other.replicas}
+	return demand{d.load + factor*other.load, d.bytes + factor*other.bytes, d.replicas + factor*other.replicas, d.reserved.Plus(factor, other.reserved)}
 }
 
 // survey is the result of a scan of all replicas. It is never modified.
@@ -33,6 +36,7 @@ type replica struct {
 	class                *tableClass
 	leads                bool
 	reads, writes, bytes float64
+	reserved             placement.Throughput
 }
 
 // surveyor builds a survey. It keeps sums for each class and datanode, so its memory doesn't grow
@@ -98,13 +102,13 @@ func (s *surveyor) addNode(n Node, replicas iter.Seq[replica]) {
 			i = len(sums)
 			indexes[key], sums = i, append(sums, sum{role: key})
 		}
-		total, busiest = total.plus(1, demand{load, r.bytes, 1}), max(busiest, load)
+		total, busiest = total.plus(1, demand{load, r.bytes, 1, r.reserved}), max(busiest, load)
 		servable := 1.0 // no added datanode serves what exceeds a whole datanode
 		if load > r.class.maxCapacity {
 			servable = r.class.maxCapacity / load
 		}
 		sums[i].reads += servable * r.reads
-		sums[i].stored = sums[i].stored.plus(1, demand{servable * r.writes, r.bytes, 1})
+		sums[i].stored = sums[i].stored.plus(1, demand{servable * r.writes, r.bytes, 1, r.reserved})
 		if n.Capacity > 0 && load > busyReplicaShare*n.Capacity {
 			p := r.class.poolOfBusy(n, r)
 			p.busy = append(p.busy, busyReplica{r.region, load})

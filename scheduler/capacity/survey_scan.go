@@ -27,7 +27,7 @@ func (l *Loop) addSurvey(ctx context.Context, view state.View, settings decision
 		return nil
 	}
 	s := newSurveyor(now, o.Nodes, placement.Rules(settings.Rules).All())
-	classes, err := s.classifyTables(ctx, view, settings.Rules)
+	tables, err := s.classifyTables(ctx, view, settings.Rules)
 	if err != nil {
 		return err
 	}
@@ -38,12 +38,15 @@ func (l *Loop) addSurvey(ctx context.Context, view state.View, settings decision
 		s.addNode(n, func(yield func(replica) bool) {
 			for i := range reports {
 				r := &reports[i]
-				class := classes[r.Region.Table()]
-				if class == nil || r.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER {
+				of, isActive := tables[r.Region.Table()]
+				if !isActive || r.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER {
 					continue
 				}
 				load := status.RecentLoad(r)
-				if !yield(replica{region: r.Region, class: class, leads: r.Leads(), reads: load.Reads, writes: o.writeWeight * load.Writes, bytes: float64(r.Size)}) {
+				if !yield(replica{
+					region: r.Region, class: of.class, reserved: of.reservedPerReplica,
+					leads: r.Leads(), reads: load.Reads, writes: o.writeWeight * load.Writes, bytes: float64(r.Size),
+				}) {
 					return
 				}
 			}
@@ -55,9 +58,15 @@ func (l *Loop) addSurvey(ctx context.Context, view state.View, settings decision
 	return nil
 }
 
-// classifyTables returns the class of each active table.
-func (s *surveyor) classifyTables(ctx context.Context, view state.View, rules placement.Rules) (map[metasrv.TableID]*tableClass, error) {
-	classes := map[metasrv.TableID]*tableClass{}
+// surveyedTable is what the replicas of a table have in common.
+type surveyedTable struct {
+	class              *tableClass
+	reservedPerReplica placement.Throughput
+}
+
+// classifyTables returns the class and the reservation of each active table.
+func (s *surveyor) classifyTables(ctx context.Context, view state.View, rules placement.Rules) (map[metasrv.TableID]surveyedTable, error) {
+	tables := map[metasrv.TableID]surveyedTable{}
 	for route, err := range activeRoutes(ctx, view, router.StoredAfter(view, 0)) {
 		if err != nil {
 			return nil, err
@@ -76,7 +85,8 @@ func (s *surveyor) classifyTables(ctx context.Context, view state.View, rules pl
 				return nil, err
 			}
 		}
-		classes[route.Table] = s.classOf(own, route.RequiredAbilities(), factor)
+		reserved := catalog.ThroughputIn(catalog.TableValue(view, route.Table)).PerRegion(route.Regions())
+		tables[route.Table] = surveyedTable{s.classOf(own, route.RequiredAbilities(), factor), throughputOf(reserved)}
 	}
-	return classes, nil
+	return tables, nil
 }

@@ -118,6 +118,7 @@ func (s *surveyor) spreadOverNodes(c *tableClass, nodes []Node) {
 // confine adds the demand of n's leaders or followers to their pools. stored has the writes and the
 // data. Reads are not confined to a failure domain, because they move with the leadership.
 func (c *tableClass) confine(n Node, leads bool, reads float64, stored demand) {
+	c.tier.maxReplicas = max(c.tier.maxReplicas, len(c.slots))
 	reading, storing := c.tier, c.slots
 	switch hasLeaderRule := len(c.leaders.members) < len(c.tier.members); {
 	case hasLeaderRule && leads:
