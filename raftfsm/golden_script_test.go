@@ -87,6 +87,7 @@ func goldenScript() []goldenEntry {
 	goldenTimersAndStops(g)
 	goldenEvents(g)
 	goldenNodeIDs(g)
+	goldenRetriesAndPools(g)
 	return g.entries
 }
 
