@@ -43,6 +43,7 @@ type balancer struct {
 	// lastChanges records when each region last moved or changed its leader. It is kept in memory
 	// because old procedure records are evicted from the state.
 	lastChanges changeTimesByRegion
+	departures  departures
 	// repartitionedAt records when the regions of a table were last split, merged or truncated.
 	repartitionedAt map[metasrv.TableID]time.Time
 
@@ -67,8 +68,9 @@ func newBalancer(window time.Duration, now time.Time) balancer {
 	return balancer{
 		window: window, termStart: now, usage: usage.NewSamples(window), speeds: usage.NewSpeedEstimator(),
 		availability: map[metasrv.NodeID]*nodeAvailability{}, planner: balance.Planner{Period: int64(window / time.Second)},
-		lastChanges: changeTimesByRegion{}, repartitionedAt: map[metasrv.TableID]time.Time{},
-		trackRecords: map[metasrvpb.SchedulerPolicy]*trackRecord{}, baselines: map[metasrv.RegionID]*baseline{},
+		lastChanges: changeTimesByRegion{}, departures: departures{},
+		repartitionedAt: map[metasrv.TableID]time.Time{},
+		trackRecords:    map[metasrvpb.SchedulerPolicy]*trackRecord{}, baselines: map[metasrv.RegionID]*baseline{},
 		retries: map[metasrvpb.SchedulerPolicy]*metasrvpb.PolicyRetry{},
 	}
 }
@@ -125,6 +127,7 @@ func (b *balancer) duePlanScope(m *roundState, loadKnown bool) planScope {
 // policy modes and the limits.
 func (b *balancer) planChanges(m *roundState, what planScope, c *clusterModel, lim *admissionLimits, loadHistory history.Snapshot) (wanted []proposal, a admissionResult) {
 	b.addPlanningInputs(m, c)
+	b.addLatestLoads(m, c, loadHistory)
 	b.raiseSpikeForecasts(m, c, loadHistory)
 	for id, s := range lim.backoffs {
 		if i := c.regionIndex(id); i >= 0 { // during a cooldown, only urgent changes are planned
@@ -191,6 +194,7 @@ func (b *balancer) addPlanningInputs(m *roundState, c *clusterModel) {
 			r.Moved, r.Led, r.Manual = max(r.Moved, unixSeconds(last.movedAt)), unixSeconds(last.leaderChangedAt), unixSeconds(last.manuallyMovedAt)
 		}
 	}
+	b.departures.markRegions(m, c)
 	c.addPendingChanges(m)
 }
 

@@ -144,6 +144,7 @@ func (b *balancer) buildLimits(m *roundState, budget *copies.Budget, latest deci
 		case !isMoveOrTransfer(d):
 		case d.State == metasrvpb.DecisionState_DECISION_STATE_DONE:
 			lim.lastChanges.add(m.now, d.RegionId, decisionChangeKind(d), d.EndedAtMs)
+			b.departures.add(d)
 			succeeded[d.RegionId] = true
 		case d.State == metasrvpb.DecisionState_DECISION_STATE_FAILED && !succeeded[d.RegionId]:
 			f, again := failures[d.RegionId]

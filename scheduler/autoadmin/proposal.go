@@ -88,8 +88,11 @@ func (c *clusterModel) toProposal(m *roundState, d balance.Decision) proposal {
 		FromNodeId: c.Nodes[d.From].ID, ToNodeId: c.Nodes[d.To].ID, Reason: d.Why, DecidedAtMs: m.now.UnixMilli(),
 	}
 	nodes := slices.Clone(c.Nodes)
-	if from := &nodes[d.From]; d.Policy == balance.PolicyBalance && from.Hot() && m.hasAutoRelief() && m.isPolicyEnabled(p.Policy) {
-		p.Policy, from.Utilisation = metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF, max(from.Utilisation, from.Recent)
+	for _, i := range []int{d.From, d.To} {
+		nodes[i].Utilisation = nodes[i].Measured()
+	}
+	if d.Policy == balance.PolicyBalance && nodes[d.From].Hot() && m.hasAutoRelief() && m.isPolicyEnabled(p.Policy) {
+		p.Policy = metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF
 	}
 	p.Before = utilisationStats(nodes, d.From, d.To)
 	// d.Before and d.After are based on forecasts. Add only their difference to the measured

@@ -20,7 +20,7 @@ import (
 // maxReasonsPerPolicy limits how many reasons for held-back changes the status lists per policy.
 const maxReasonsPerPolicy = 10
 
-const reasonNearlyIdle = "all datanodes are below 5 %, so nothing moves because of the load"
+const reasonNearlyIdle = "all datanodes stay below 10 %, so nothing moves because of the load"
 
 // roundStatus is the result of a round. It is not modified after it is stored.
 type roundStatus struct {
@@ -212,6 +212,8 @@ func (l *Loop) describeBestMove(view state.View, f *roundStatus, id metasrv.Regi
 		return "every change would make the load less even", nil
 	case best.Gain < 1:
 		return fmt.Sprintf("%s, but gains only %.0f %% of what it costs", text, 100*best.Gain), nil
+	case best.Objection != "":
+		return text + ", but " + best.Objection, nil
 	}
 	return text + ", but other regions come first", nil
 }

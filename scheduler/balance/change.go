@@ -12,7 +12,8 @@ type moveCandidate struct {
 	delta        loadDelta
 	price        float32
 	// sourceGain is the decrease of the objective function when the replica leaves its node.
-	// targetCosts[i] is the increase when node plan.hotAndColdNodes[i] receives the replica.
+	// targetCosts[i] is the increase when node plan.hotAndColdNodes[i] receives the replica,
+	// without the penalty for overload.
 	sourceGain  float32
 	targetCosts []float32
 	// to is the best target node. gain is the improvement of the objective function by moving
@@ -49,7 +50,7 @@ func (p *plan) listCandidates() {
 		if !p.isCandidateRegion(i, inFocus) {
 			continue
 		}
-		r.History.Outlook(p.now, &o)
+		r.History.LastingOutlook(p.now, p.largeSwing, &o)
 		for k, n := range r.Replicas {
 			if inFocus[n] && !p.inMoveCooldown(r, k) {
 				p.addMoveCandidate(moves, i, k, &o)
@@ -89,7 +90,7 @@ func (p *plan) isCandidateRegion(region int, inFocus []bool) bool {
 
 func (p *plan) addMoveCandidate(to *shortlist[moveCandidate], region, replica int, o *load.Outlook) {
 	m := p.newMoveCandidate(region, replica, o)
-	if !to.wouldAccept(m.from, m.gain) {
+	if m.gain <= 0 || !to.wouldAccept(m.from, m.gain) {
 		return
 	}
 	listed := m
@@ -101,11 +102,11 @@ func (p *plan) addMoveCandidate(to *shortlist[moveCandidate], region, replica in
 // slice aliases p.costBuffer, so clone it before the next call.
 func (p *plan) newMoveCandidate(region, replica int, o *load.Outlook) moveCandidate {
 	r := &p.cluster.Regions[region]
-	l := p.cluster.replicaLoad(r, replica, o)
-	m := moveCandidate{region: region, from: r.Replicas[replica], delta: newLoadDelta(&l), price: p.movePrice(r), targetCosts: p.costBuffer}
-	m.sourceGain = -p.cost(&p.nodes[m.from], &m.delta, -1)
+	m := moveCandidate{region: region, from: r.Replicas[replica], price: p.movePrice(r), targetCosts: p.costBuffer}
+	m.delta = p.newLoadDelta(r, o, p.cluster.replicaShare(r, replica))
+	m.sourceGain = -m.delta.cost(&p.nodes[m.from], -1)
 	for k, n := range p.hotAndColdNodes {
-		m.targetCosts[k] = p.cost(&p.nodes[n], &m.delta, 1)
+		m.targetCosts[k] = m.delta.imbalanceCost(&p.nodes[n], 1)
 	}
 	m.chooseTarget(p)
 	return m
@@ -117,11 +118,11 @@ func (m *moveCandidate) updateGain(p *plan, a, b int) {
 		return
 	}
 	if m.from == a || m.from == b {
-		m.sourceGain = -p.cost(&p.nodes[m.from], &m.delta, -1)
+		m.sourceGain = -m.delta.cost(&p.nodes[m.from], -1)
 	}
 	for k, n := range p.hotAndColdNodes {
 		if n == a || n == b {
-			m.targetCosts[k] = p.cost(&p.nodes[n], &m.delta, 1)
+			m.targetCosts[k] = m.delta.imbalanceCost(&p.nodes[n], 1)
 		}
 	}
 	m.chooseTarget(p)
@@ -131,16 +132,24 @@ func (m *moveCandidate) updateGain(p *plan, a, b int) {
 func (m *moveCandidate) chooseTarget(p *plan) {
 	m.gain = 0
 	for k, n := range p.hotAndColdNodes {
-		if gain := m.sourceGain - m.targetCosts[k] - m.price; gain > m.gain && p.mayMoveTo(&p.cluster.Regions[m.region], m.from, n) {
+		gain := m.sourceGain - m.targetCosts[k] - m.price
+		if gain <= m.gain || !p.mayMoveTo(&p.cluster.Regions[m.region], m.from, n) {
+			continue
+		}
+		if gain -= m.delta.overloadCost(&p.nodes[n], 1, load.Points); gain > m.gain && p.objectionTo(Move, m.from, n, &m.delta, m.price) == "" {
 			m.gain, m.to = gain, n
 		}
 	}
 }
 
 // mayMoveTo reports whether balancing may move r's replica between the given nodes. The leader of a
-// region with followers may not move to a node that is too slow to lead.
+// region with followers may not move to a node that is too slow to lead. Only an overload
+// sends a replica to an unsettled node, or back to one that it has recently left.
 func (p *plan) mayMoveTo(r *Region, from, to int) bool {
 	if n := &p.cluster.Nodes[to]; n.OnProbation || from == r.Replicas[0] && len(r.Replicas) > 1 && n.isTooSlowToLead() {
+		return false
+	}
+	if (slices.Contains(r.Left, to) || p.cluster.Nodes[to].Unsettled) && p.cluster.Nodes[from].Overload == NoOverload {
 		return false
 	}
 	return p.acceptsReplica(r, to) && p.checkMove(r, from, to).Violates == 0
@@ -156,7 +165,7 @@ func (p *plan) addTransferCandidate(all *shortlist[leaderCandidate], region, to 
 	if inFocus[gives] {
 		node = gives
 	}
-	if all.wouldAccept(node, t.gain) {
+	if t.gain > -p.leaderTransferPrice() && all.wouldAccept(node, t.gain) {
 		listed := t
 		all.add(node, t.gain, &listed)
 	}
@@ -166,21 +175,24 @@ func (p *plan) addTransferCandidate(all *shortlist[leaderCandidate], region, to 
 // node.
 func (p *plan) transferCandidate(region, to int) leaderCandidate {
 	var o load.Outlook
-	p.cluster.Regions[region].History.Outlook(p.now, &o)
+	p.cluster.Regions[region].History.LastingOutlook(p.now, p.largeSwing, &o)
 	return p.newTransferCandidate(region, to, &o)
 }
 
 func (p *plan) newTransferCandidate(region, to int, o *load.Outlook) leaderCandidate {
 	r := &p.cluster.Regions[region]
-	l := r.weightedLoad(o, p.cluster.writeWeight()*float32(p.cluster.LeadWeight), float32(r.ReadShare(0)-r.ReadShare(1)))
-	t := leaderCandidate{region: region, from: r.Replicas[0], to: to, delta: newLoadDelta(&l)}
+	t := leaderCandidate{region: region, from: r.Replicas[0], to: to, delta: p.newLoadDelta(r, o, p.cluster.leadershipShare(r))}
 	t.updateGain(p, t.from, to)
 	return t
 }
 
 // movePrice returns the minimum gain that justifies moving a replica of r.
 func (p *plan) movePrice(r *Region) float32 {
-	return movePrice/p.meanReplicas + moveSizePrice*float32(r.MB)/p.meanMB
+	price := movePrice/p.meanReplicas + moveSizePrice*float32(r.MB)/p.meanMB
+	if r.Moved != 0 && p.now-r.Moved < CooldownsUntilSettled*p.limits.MoveRest {
+		return repeatFactor * price
+	}
+	return price
 }
 
 // leaderTransferPrice returns the minimum gain that justifies a leader transfer.
@@ -190,6 +202,9 @@ func (p *plan) leaderTransferPrice() float32 { return leaderTransferPrice / p.me
 func (t *leaderCandidate) updateGain(p *plan, a, b int) {
 	if t.from == a || t.from == b || t.to == a || t.to == b {
 		t.gain = -p.loadShiftCost(t.from, t.to, &t.delta) - p.leaderTransferPrice()
+		if t.gain > 0 && p.objectionTo(Lead, t.from, t.to, &t.delta, p.leaderTransferPrice()) != "" {
+			t.gain = 0
+		}
 	}
 }
 

@@ -81,6 +81,8 @@ type Node struct {
 	// OnProbation means that the node has recovered recently and may fail again. It is a target
 	// only for mandatory moves, not for load balancing.
 	OnProbation bool
+	// Unsettled means that the node's load has just jumped, and the histories don't show that yet.
+	Unsettled bool
 	// Overload is how long the node has been above OverloadedUtilisation.
 	Overload OverloadStage
 	// Throughput is the total throughput that tables can reserve on the node, or zero if unknown.
@@ -124,6 +126,10 @@ type Region struct {
 	Reserved placement.Throughput
 	// History is the region's load history. It is never nil.
 	History *load.History
+	// Latest is the load of the last minutes, if it is known. The history follows it slowly.
+	Latest *load.Load
+	// Left lists the nodes from which a replica has moved away within the last day.
+	Left []int
 	// Rules lists the region's placement rules, as indexes into Cluster.Rules. The regions of a
 	// table may share the slice.
 	Rules []int
@@ -148,4 +154,13 @@ func (r *Region) ReadShare(replica int) float64 {
 		return 0
 	}
 	return 1 / float64(followers)
+}
+
+// latestLoad returns a share of the region's latest known load.
+func (r *Region) latestLoad(share load.Load) float32 {
+	l := r.History.Current()
+	if r.Latest != nil {
+		l = *r.Latest
+	}
+	return share.Write*l.Write + share.Read*l.Read
 }

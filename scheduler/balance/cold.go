@@ -10,12 +10,23 @@ import (
 // balancing to move them. It skips nodes that already have a copy in progress.
 func (p *plan) balanceDisks() {
 	var known []int
-	used, size := 0.0, 0.0
 	for i := range p.nodes {
-		if d := &p.nodes[i].disk; p.cluster.Nodes[i].Live && d.size > 0 {
+		if p.cluster.Nodes[i].Live && p.nodes[i].disk.size > 0 {
 			known = append(known, i)
-			used, size = used+d.usedAfterMoves(), size+d.size
 		}
+	}
+	if classes := p.classify(known); len(classes) > 1 {
+		for _, class := range classes {
+			p.balanceDisksOf(class)
+		}
+	}
+	p.balanceDisksOf(known)
+}
+
+func (p *plan) balanceDisksOf(known []int) {
+	used, size := 0.0, 0.0
+	for _, n := range known {
+		used, size = used+p.nodes[n].disk.usedAfterMoves(), size+p.nodes[n].disk.size
 	}
 	share := func(n int) float64 { return p.nodes[n].disk.usedAfterMoves() / p.nodes[n].disk.size }
 	known = slices.DeleteFunc(known, func(n int) bool { return p.nodes[n].copies > 0 })
@@ -26,7 +37,7 @@ func (p *plan) balanceDisks() {
 			gap := share(from) - share(to)
 			// maxMB is the amount of data that makes both disks equally full.
 			maxMB := gap / (1/p.nodes[from].disk.size + 1/p.nodes[to].disk.size)
-			if share(from) <= average || share(to) >= average || gap <= diskImbalanceTolerance*average || tries == 2*hotAndColdNodeLimit {
+			if share(from) <= average || share(to) >= average || gap <= max(diskImbalanceTolerance*average, minDiskGap) || tries == 2*hotAndColdNodeLimit {
 				break
 			}
 			if p.nodes[from].copies > 0 || maxMB < minImbalanceMB {
@@ -49,7 +60,7 @@ func (p *plan) balanceDisks() {
 func (p *plan) largestColdReplica(from, to int, maxMB float64) (best correctiveMove) {
 	largest := 0.0
 	// A replica counts as cold if its load per MB is at most this threshold.
-	hot := coldLoadRatio * float64(forecastMean(&p.evenUtilisation)*p.nodes[from].capacity/p.meanMB)
+	hot := coldLoadRatio * float64(p.meanLoad/p.meanMB)
 	for i := range p.cluster.Regions {
 		r := &p.cluster.Regions[i]
 		k := slices.Index(r.Replicas, from)
@@ -57,7 +68,7 @@ func (p *plan) largestColdReplica(from, to int, maxMB float64) (best correctiveM
 			continue
 		}
 		l := p.replicaLoadDelta(r, k)
-		if p.idle || float64(forecastMean(&l.load)) <= hot*r.MB && p.loadShiftCost(from, to, &l) <= p.movePrice(r)/2 {
+		if p.idle || float64(l.load[burstPoint]) <= hot*r.MB && p.loadShiftCost(from, to, &l) <= p.movePrice(r)/2 && !p.raisesPeak(from, to, &l) {
 			best, largest = correctiveMove{found: true, region: i, from: from, to: to}, r.MB
 		}
 	}

@@ -60,8 +60,14 @@ func (p *plan) needsRepair(r *Region) bool {
 }
 
 // inMoveCooldown reports whether a replica may not move yet, because its region changed recently.
+// On a node that stays overloaded, only a manual move has the full cooldown. Otherwise nodes that
+// are added during a rise of the load would stay empty for hours.
 func (p *plan) inMoveCooldown(r *Region, replica int) bool {
-	return p.now-r.Moved <= p.limits.MoveRest || replica == 0 && p.now-r.Led <= p.limits.LeadRest
+	rest := p.limits.MoveRest
+	if p.cluster.Nodes[r.Replicas[replica]].Overload != NoOverload && p.now-r.Manual > rest {
+		rest /= overloadCooldownDivisor
+	}
+	return p.now-r.Moved <= rest || replica == 0 && p.now-r.Led <= p.limits.LeadRest
 }
 
 // inLeaderCooldown reports whether r's leader changed too recently for another transfer. The

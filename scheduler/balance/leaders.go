@@ -66,7 +66,7 @@ func (p *plan) transferSurplusLeader(region int, gap float64, maxCost float32) {
 		// Transferring a leader also shifts its read load, so load balancing handles regions with
 		// reads. The exception is a transfer to a node that has just recovered.
 		returned := p.cluster.Nodes[n].Returned
-		byLoad := !p.idle && (returned == 0 || p.now-returned > p.limits.LeadRest) && r.History.Current().Read > 0
+		byLoad := !p.idle && (returned == 0 || p.now-returned > p.limits.LeadRest) && (r.History.Current().Read > 0 || !r.History.HasObservations())
 		switch difference := leader.leaderSurplus() - p.nodes[n].leaderSurplus(); {
 		case !slow && (difference <= gap || byLoad && difference <= 1.5*leader.fairLeaderShare):
 		case p.inLeaderCooldown(r, n), !p.mayLead(r, n):
@@ -84,8 +84,8 @@ func (p *plan) transferSurplusLeader(region int, gap float64, maxCost float32) {
 	switch {
 	case slow && !p.wouldOverload(to, &t.delta):
 		why = fmt.Sprintf("node %d has only %.0f %% of the speed of the others, so it gives up its leaders", p.nodeID(from), 100*p.cluster.Nodes[from].Speed)
-	case !slow && (p.idle || p.loadShiftCost(from, to, &t.delta) <= maxCost):
-		why = fmt.Sprintf("node %d leads %d regions and node %d leads %d, and their even parts are %.0f and %.0f",
+	case !slow && (p.idle || p.loadShiftCost(from, to, &t.delta) <= maxCost && !p.raisesPeak(from, to, &t.delta)):
+		why = fmt.Sprintf("node %d leads %d of the regions and node %d leads %d, while their fair shares are %.1f and %.1f",
 			p.nodeID(from), leader.leaders, p.nodeID(to), p.nodes[to].leaders, leader.fairLeaderShare, p.nodes[to].fairLeaderShare)
 	default:
 		return

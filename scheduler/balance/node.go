@@ -5,25 +5,32 @@ import "github.com/metasrv/metasrv/scheduler/load"
 const (
 	// tableSketchBuckets is the number of buckets in the per-table load sketch at the end of a
 	// vector.
-	tableSketchBuckets = 16
-	loadVectorLen      = load.Points + tableSketchBuckets
+	tableSketchBuckets = 31
+	// burstPoint is the index of the load that there would be if all large bursts came at once.
+	burstPoint    = load.Points
+	loadVectorLen = burstPoint + 1 + tableSketchBuckets
 )
 
-// loadVector holds one load value per time point of a load.Outlook, followed by a count sketch of
-// the load per table.
+// loadVector holds one load value per time point of a load.Outlook, the load at burstPoint, and a
+// count sketch of the load per table.
 //
 // A table's regions often become busy together, so each table should be spread over the nodes.
 // Balancing the sketch achieves this, because nodes with equal sketches have about equal shares of
 // each table. Each table hashes to one bucket and a sign, so collisions cancel out on average.
 type loadVector = [loadVectorLen]float32
 
-// replicaLoad returns the load that a replica puts on its node.
-func (c *Cluster) replicaLoad(r *Region, replica int, o *load.Outlook) loadVector {
+// replicaShare returns the factors of r's writes and reads that a replica puts on its node.
+func (c *Cluster) replicaShare(r *Region, replica int) load.Load {
 	writes := 1 - c.LeadWeight/float64(len(r.Replicas))
 	if replica == 0 {
 		writes += c.LeadWeight
 	}
-	return r.weightedLoad(o, c.writeWeight()*float32(writes), float32(r.ReadShare(replica)))
+	return load.Load{Write: c.writeWeight() * float32(writes), Read: float32(r.ReadShare(replica))}
+}
+
+// leadershipShare returns the factors of r's writes and reads that a leader transfer shifts.
+func (c *Cluster) leadershipShare(r *Region) load.Load {
+	return load.Load{Write: c.writeWeight() * float32(c.LeadWeight), Read: float32(r.ReadShare(0) - r.ReadShare(1))}
 }
 
 // forecastMean returns the mean of the forecast part of v, which covers the next two hours.
@@ -33,18 +40,26 @@ func forecastMean(v *loadVector) float32 {
 
 // weightedLoad returns the load of a region, with its writes and reads multiplied by the given
 // factors.
-func (r *Region) weightedLoad(o *load.Outlook, writes, reads float32) (v loadVector) {
-	sum := float32(0)
+func (p *plan) weightedLoad(r *Region, o *load.Outlook, share load.Load) (v loadVector) {
+	var sum, peak float32
 	for k := range &o.Write {
-		v[k] = writes*o.Write[k] + reads*o.Read[k]
-		sum += v[k]
+		v[k] = share.Write*o.Write[k] + share.Read*o.Read[k]
 	}
-	// Map the table to a sketch bucket and a sign by Fibonacci hashing.
+	for _, l := range v[:load.Samples] {
+		sum += l
+		if l*l > peak*peak {
+			peak = l
+		}
+	}
+	// Small bursts average out. Large ones count in full, even if no sample has them together.
+	burst := peak - sum/load.Samples
+	v[burstPoint] = sum/load.Samples + burst*min(1, max(burst, -burst)/p.largeBurst)
+	// Tables with consecutive numbers get different buckets. The sign comes from Fibonacci hashing.
 	hash := uint64(r.Table) * 0x9E3779B97F4A7C15
 	if hash>>63 == 0 {
 		sum = -sum
 	}
-	v[load.Points+hash>>32%tableSketchBuckets] = sum / load.Points
+	v[burstPoint+1+uint64(r.Table)%tableSketchBuckets] = sum / load.Samples
 	return v
 }
 
@@ -52,6 +67,8 @@ func (r *Region) weightedLoad(o *load.Outlook, writes, reads float32) (v loadVec
 type node struct {
 	live     bool
 	capacity float32
+	// overloadWeight is the penalty for the square of the load above the threshold.
+	overloadWeight float32
 	// copies is the number of running and planned replica copies from or to the node.
 	copies int
 	// transfers is the number of planned leader transfers from or to the node. leaderCountTransfers
@@ -63,8 +80,14 @@ type node struct {
 	// heavyReplicas is the number of the node's replicas whose load is too high for any node.
 	heavyReplicas int
 	disk          diskUsage
+	// replicas and mb are the number and the size of the node's replicas.
+	replicas, mb float32
 	// load is the expected load.
 	load loadVector
+	// latest is the load of the last minutes. A moving replica counts on both of its nodes.
+	latest float32
+	// past is the load that the node's replicas had in the samples of their histories.
+	past [load.Samples]float32
 	// deviation is the expected utilisation minus the cluster's mean. peak is the highest expected
 	// utilisation.
 	deviation loadVector
@@ -84,47 +107,11 @@ func (n *node) updateDeviation(even *loadVector) {
 	}
 }
 
-// loadDelta is the load that a change shifts from one node to another. Negative loads go the other
-// way.
-type loadDelta struct {
-	load loadVector
-	// peak is the maximum load over time (at least 0), and trough is the minimum (at most 0).
-	peak, trough float32
-}
-
-func newLoadDelta(l *loadVector) loadDelta {
-	p := loadDelta{load: *l}
-	for _, x := range l[:load.Points] {
-		p.peak, p.trough = max(p.peak, x), min(p.trough, x)
+// add adds sign times the load of d to n. It leaves deviation and peak unchanged.
+func (n *node) add(d *loadDelta, sign float32) {
+	for k, l := range &d.load {
+		n.load[k] += sign * l
 	}
-	return p
-}
-
-// objective is the cost function that a plan minimises: the weighted squared deviation from even
-// load.
-type objective struct {
-	// evenUtilisation is the utilisation of each node if the load were even.
-	evenUtilisation loadVector
-	// weight is the factor for the squared deviation in each element of a vector.
-	weight loadVector
-}
-
-// cost returns the increase of the objective function when load p is added to node n (sign 1) or
-// removed from it (sign -1).
-func (o *objective) cost(n *node, p *loadDelta, sign float32) float32 {
-	scale := sign / n.capacity
-	sum := float32(0)
-	for i, w := range &o.weight {
-		change := p.load[i] * scale
-		sum += w * change * (change + 2*n.deviation[i])
-	}
-	if n.peak+max(scale*p.peak, scale*p.trough) <= overloadThreshold {
-		return sum
-	}
-	for i, w := range o.weight[:load.Points] {
-		over := o.evenUtilisation[i] + n.deviation[i] - overloadThreshold
-		before, after := max(0, over), max(0, over+p.load[i]*scale)
-		sum += w * overloadWeight * (after*after - before*before)
-	}
-	return sum
+	n.latest += sign * d.latest
+	d.history.AddSamples(&n.past, load.Load{Write: sign * d.share.Write, Read: sign * d.share.Read})
 }

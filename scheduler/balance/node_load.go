@@ -2,6 +2,7 @@ package balance
 
 import (
 	"math"
+	"slices"
 
 	"github.com/metasrv/metasrv/scheduler/load"
 )
@@ -37,6 +38,9 @@ func (p *plan) computeNodeLoads() {
 		later := d.applyTo(p.cluster.Regions[d.Region])
 		p.reserveDisk(d.Region, d.From, d.To)
 		p.addRegionLoad(&later)
+		if k := slices.Index(later.Replicas, d.To); d.Op == Move && k >= 0 {
+			p.nodes[d.From].latest += later.latestLoad(p.cluster.replicaShare(&later, k))
+		}
 	}
 	for i := range p.cluster.Regions {
 		if !p.frozenRegions[i] {
@@ -48,57 +52,57 @@ func (p *plan) computeNodeLoads() {
 
 // addRegionLoad adds the load of a region to its nodes.
 func (p *plan) addRegionLoad(r *Region) {
-	p.meanReplicas += float32(len(r.Replicas))
-	p.meanMB += float32(len(r.Replicas)) * float32(r.MB)
 	var o load.Outlook
-	r.History.Outlook(p.now, &o)
+	r.History.LastingOutlook(p.now, p.largeSwing, &o)
 	for i, n := range r.Replicas {
-		v := p.cluster.replicaLoad(r, i, &o)
+		share := p.cluster.replicaShare(r, i)
+		r.History.AddSamples(&p.nodes[n].past, share)
+		v := p.weightedLoad(r, &o, share)
 		to := &p.nodes[n].load
 		for k, l := range &v {
 			to[k] += l
 		}
+		p.nodes[n].latest += r.latestLoad(share)
+		p.nodes[n].replicas++
+		p.nodes[n].mb += float32(r.MB)
 		p.recordHeavyReplica(r, i, &v)
 		p.addThroughput(r, i, n, 1)
 	}
 	p.countLeaders(r)
 }
 
-// initObjective computes the target utilisation and the weights of the objective function.
-func (p *plan) initObjective() {
-	capacity, live := float32(0), float32(0)
-	for i := range p.nodes {
-		if n := &p.nodes[i]; n.live {
-			live++
-			capacity += n.capacity
-			for k, l := range &n.load {
-				p.evenUtilisation[k] += l
-			}
+// meanCapacity returns the mean capacity of the live nodes, or 1 if none is known.
+func (c *Cluster) meanCapacity() float32 {
+	var sum, count float64
+	for i := range c.Nodes {
+		if n := &c.Nodes[i]; n.Live && n.Capacity > 0 {
+			sum += n.Capacity
+			count++
 		}
 	}
-	if p.idle = true; live == 0 {
+	if count == 0 {
+		return 1
+	}
+	return float32(sum / count)
+}
+
+// LargeSwing returns the change of a single region's load that matters to an average node.
+func (c *Cluster) LargeSwing() load.Load {
+	large := largeSwingFraction * c.meanCapacity()
+	return load.Load{Write: large / c.writeWeight(), Read: large}
+}
+
+// addSurges raises the forecast of a node whose utilisation has risen in the last minutes, while any
+// node is hot. The histories of its regions don't show that yet.
+func (p *plan) addSurges() {
+	if !slices.ContainsFunc(p.cluster.Nodes, func(n Node) bool { return n.Hot() }) {
 		return
 	}
-	p.meanReplicas /= live
-	p.meanMB = max(1, p.meanMB/live)
-	for k := range p.evenUtilisation {
-		p.evenUtilisation[k] /= capacity
-	}
-	level := max(idleUtilisation, mean(p.evenUtilisation[:load.Points]))
-	for k := range p.evenUtilisation {
-		w := float32(historyWeight) / (load.Points - load.ForecastPoints)
-		if k >= load.Points-load.ForecastPoints {
-			w = (1 - historyWeight) / load.ForecastPoints
-		}
-		even := max(idleUtilisation, p.evenUtilisation[k])
-		if k >= load.Points {
-			w, even = tableSpreadWeight, level
-		}
-		p.weight[k] = w / (even * even)
-	}
-	for i := range p.nodes {
+	for i, measured := range p.cluster.Nodes {
 		n := &p.nodes[i]
-		n.updateDeviation(&p.evenUtilisation)
-		p.idle = p.idle && (!n.live || max(mean(n.load[:load.Points]), forecastMean(&n.load)) < idleUtilisation*n.capacity)
+		surge := max(0, float32(measured.Recent)*n.capacity-n.load[load.Samples])
+		for k := load.Samples; k < load.Points; k++ {
+			n.load[k] += surge
+		}
 	}
 }

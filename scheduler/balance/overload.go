@@ -143,8 +143,27 @@ func (p *plan) overloadedNodes() (all []*overloadedNode) {
 // diagnoseOverloads finds out why nodes stay overloaded, and adds the splits that they need.
 func (p *plan) diagnoseOverloads() {
 	for _, n := range p.overloadedNodes() {
-		p.overloads = append(p.overloads, p.diagnoseOverload(n))
+		o := p.diagnoseOverload(n)
+		if o.Cause == ChangeNotChosen && !p.frozenRegions[o.Change.Region] && p.cluster.Nodes[n.index].Recent > OverloadedUtilisation && len(o.Planned) == 0 {
+			o.Planned = append(o.Planned, p.relieve(n.index, o.Change))
+		}
+		p.overloads = append(p.overloads, o)
 	}
+}
+
+// relieve plans d whatever its price. The histories expect the overload of the node to pass, but it
+// hasn't.
+func (p *plan) relieve(node int, d Decision) Decision {
+	r := &p.cluster.Regions[d.Region]
+	l := p.replicaLoadDelta(r, slices.Index(r.Replicas, d.From))
+	if d.Op == Lead {
+		l = p.transferCandidate(d.Region, d.To).delta
+	}
+	d = p.withUtilisation(d, &l)
+	d.Why = cmp.Or(p.presentReason(d), p.nodeName(node)+" stays overloaded")
+	p.addDecision(d, &l)
+	p.deferred = true // the next change follows when this one is done
+	return d
 }
 
 func (p *plan) diagnoseOverload(n *overloadedNode) Overload {

@@ -1,7 +1,6 @@
 package balance
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/metasrv/metasrv/scheduler/placement"
@@ -15,8 +14,6 @@ type plan struct {
 	cluster *Cluster
 	limits  Limits
 	nodes   []node
-	// meanReplicas and meanMB are the replica count and the data size of an average live node.
-	meanReplicas, meanMB float32
 	// frozenRegions marks the regions that this plan must not change any further.
 	frozenRegions []bool
 	// hotAndColdNodes lists the nodes that load balancing considers: the most and the least loaded
@@ -56,7 +53,9 @@ func newPlan(now int64, c *Cluster) *plan {
 		now: now, cluster: c, limits: c.Limits.withDefaults(), constraints: c.toPlacementCluster(), heavyRegions: map[*Region]heavyReplica{},
 		nodes: make([]node, len(c.Nodes)), frozenRegions: make([]bool, len(c.Regions)),
 	}
+	p.largeBurst, p.largeSwing = largeBurstFraction*c.meanCapacity(), c.LargeSwing()
 	p.computeNodeLoads()
+	p.addSurges()
 	p.initObjective()
 	p.relieveFullDisks()
 	p.fixViolations()
@@ -101,25 +100,6 @@ func (p *plan) balanceLoad() {
 	}
 }
 
-// selectHotAndColdNodes sets p.hotAndColdNodes to the most and the least loaded nodes.
-func (p *plan) selectHotAndColdNodes() {
-	above := make([]float32, len(p.nodes))
-	for i := range p.nodes {
-		if !p.nodes[i].live {
-			continue
-		}
-		p.hotAndColdNodes = append(p.hotAndColdNodes, i)
-		for k, w := range &p.weight {
-			above[i] += w * p.evenUtilisation[k] * p.nodes[i].deviation[k]
-		}
-	}
-	if len(p.hotAndColdNodes) > 2*hotAndColdNodeLimit {
-		slices.SortStableFunc(p.hotAndColdNodes, func(a, b int) int { return cmp.Compare(above[a], above[b]) })
-		p.hotAndColdNodes = slices.Delete(p.hotAndColdNodes, hotAndColdNodeLimit, len(p.hotAndColdNodes)-hotAndColdNodeLimit)
-	}
-	p.costBuffer = make([]float32, len(p.hotAndColdNodes))
-}
-
 // addDecision adds d to the plan, and shifts its load from d.From to d.To. It then updates the
 // gains of the remaining candidates.
 func (p *plan) addDecision(d Decision, load *loadDelta) {
@@ -133,6 +113,7 @@ func (p *plan) addDecision(d Decision, load *loadDelta) {
 		p.nodes[from].transfers++
 		p.nodes[to].transfers++
 	} else {
+		p.nodes[from].latest += load.latest // until the copy is done
 		p.nodes[from].copies++
 		p.nodes[to].copies++
 		p.nodes[from].fairLeaderShare -= 1 / float64(len(r.Replicas))
@@ -141,10 +122,8 @@ func (p *plan) addDecision(d Decision, load *loadDelta) {
 		p.addThroughput(r, slices.Index(r.Replicas, from), from, -1)
 		p.addThroughput(r, slices.Index(r.Replicas, from), to, 1)
 	}
-	for k, l := range &load.load {
-		p.nodes[from].load[k] -= l
-		p.nodes[to].load[k] += l
-	}
+	p.nodes[from].add(load, -1)
+	p.nodes[to].add(load, 1)
 	p.nodes[from].updateDeviation(&p.evenUtilisation)
 	p.nodes[to].updateDeviation(&p.evenUtilisation)
 	for _, m := range p.moves {

@@ -109,10 +109,9 @@ func TestPlan(t *testing.T) {
 func TestReason(t *testing.T) {
 	c := cluster(2, []int{0}, []int{0}, []int{0}, []int{1}, []int{1}, []int{1})
 	c.Nodes[0].Speed, c.Nodes[0].Utilisation = 0.5, 0.6
+	c.Nodes[1].Utilisation = 0.3
 	decisions, _ := Plan(now, c)
-	want := "in the next 2 hours node 0 is expected at 60 %, node 1 at 30 %, the mean at 40 %; " +
-		"node 0 has only 50 % of its capacity; " +
-		"this takes 20.0 % from node 0 and lowers the spread from 0.3953 to 0.0000; best of 6 changes"
+	want := "the slow node 0 is at 60 % and node 1 at 30 %, and this brings them to 40 % and 40 %"
 	if len(decisions) != 1 || decisions[0].Why != want {
 		t.Errorf("got %v\nwant %s", decisions, want)
 	}

@@ -28,6 +28,15 @@ func (p *Planner) Problems() []Problem {
 // minutes.
 func (n *Node) Hot() bool { return n.Live && max(n.Utilisation, n.Recent) > hotUtilisation }
 
+// Measured returns the utilisation that decisions and their reasons show. For a hot node, it
+// follows a rise within minutes.
+func (n *Node) Measured() float64 {
+	if n.Hot() {
+		return max(n.Utilisation, n.Recent)
+	}
+	return n.Utilisation
+}
+
 // Full reports whether the disk of the node is so full that replicas have to leave it.
 func (n *Node) Full() bool {
 	return n.Live && n.DiskMB > 0 && n.DiskUsedMB > fullDiskThreshold*n.DiskMB

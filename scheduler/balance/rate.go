@@ -9,6 +9,8 @@ type Rating struct {
 	// Gain is the benefit of the change divided by its cost. A value above 1 means that the change
 	// is worthwhile.
 	Gain float64
+	// Objection is why the change isn't made even if it is worthwhile, or "".
+	Objection string
 }
 
 // Assessment holds the node loads that a plan has computed, for scoring changes that the plan
@@ -35,22 +37,24 @@ func (a *Assessment) BestChange(now int64, r Region) (best Rating, ok bool) {
 		}
 	}
 	var o load.Outlook
-	r.History.Outlook(now, &o)
-	consider := func(found Rating) {
+	r.History.LastingOutlook(now, plan.largeSwing, &o)
+	consider := func(op string, from, to int, d *loadDelta, price float32) {
+		found := Rating{Op: op, From: from, To: to, Gain: float64(-plan.loadShiftCost(from, to, d) / price)}
 		if !ok || found.Gain > best.Gain {
+			found.Objection = string(plan.objectionTo(op, from, to, d, price))
 			best, ok = found, true
 		}
 	}
 	for k, n := range r.Replicas {
 		m := plan.newMoveCandidate(0, k, &o)
-		for i, to := range plan.hotAndColdNodes {
+		for _, to := range plan.hotAndColdNodes {
 			if plan.mayMoveTo(&r, n, to) {
-				consider(Rating{Op: Move, From: n, To: to, Gain: float64((m.sourceGain - m.targetCosts[i]) / m.price)})
+				consider(Move, n, to, &m.delta, m.price)
 			}
 		}
 		if k > 0 && plan.mayLead(&r, n) {
-			t, price := plan.newTransferCandidate(0, n, &o), plan.leaderTransferPrice()
-			consider(Rating{Op: Lead, From: t.from, To: t.to, Gain: float64((t.gain + price) / price)})
+			t := plan.newTransferCandidate(0, n, &o)
+			consider(Lead, t.from, t.to, &t.delta, plan.leaderTransferPrice())
 		}
 	}
 	return best, ok
@@ -60,7 +64,7 @@ func (a *Assessment) BestChange(now int64, r Region) (best Rating, ok bool) {
 // regions.
 func (p *plan) assessment() *Assessment {
 	return &Assessment{plan{
-		objective: p.objective, nodes: p.nodes, meanReplicas: p.meanReplicas, meanMB: p.meanMB, hotAndColdNodes: p.hotAndColdNodes,
+		now: p.now, objective: p.objective, nodes: p.nodes, hotAndColdNodes: p.hotAndColdNodes,
 		cluster: &Cluster{Nodes: p.cluster.Nodes, WriteWeight: p.cluster.WriteWeight, LeadWeight: p.cluster.LeadWeight},
 		limits:  p.limits, constraints: p.constraints, problems: p.problems, idle: p.idle, overloads: p.overloads,
 	}}

@@ -74,10 +74,10 @@ func (p *plan) isBelowCopyLimit(from, to int) bool {
 // nodes.
 func (p *plan) loadShiftCost(from, to int, l *loadDelta) (cost float32) {
 	if n := &p.nodes[to]; n.live {
-		cost += p.cost(n, l, 1)
+		cost += l.cost(n, 1)
 	}
 	if n := &p.nodes[from]; n.live {
-		cost += p.cost(n, l, -1)
+		cost += l.cost(n, -1)
 	}
 	return cost
 }
@@ -92,9 +92,8 @@ func (p *plan) wouldOverload(node int, l *loadDelta) bool {
 // replicaLoadDelta returns the load that moving the given replica of r would shift to another node.
 func (p *plan) replicaLoadDelta(r *Region, replica int) loadDelta {
 	var o load.Outlook
-	r.History.Outlook(p.now, &o)
-	v := p.cluster.replicaLoad(r, replica, &o)
-	return newLoadDelta(&v)
+	r.History.LastingOutlook(p.now, p.largeSwing, &o)
+	return p.newLoadDelta(r, &o, p.cluster.replicaShare(r, replica))
 }
 
 // addMoveDecision records the replica move t as a decision of the plan.

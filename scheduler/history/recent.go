@@ -11,11 +11,17 @@ import (
 // SustainedLoad returns the region's minimum per-minute load since the given time, looking back at
 // least two minutes. known is false unless the region is among the busiest or was passed to Watch.
 func (s Snapshot) SustainedLoad(id metasrv.RegionID, since, now time.Time) (minLoad load.Load, known bool) {
+	minLoad, _, known = s.LoadRange(id, since, now)
+	return minLoad, known
+}
+
+// LoadRange is SustainedLoad, and also returns the highest load of the same minutes.
+func (s Snapshot) LoadRange(id metasrv.RegionID, since, now time.Time) (minLoad, maxLoad load.Load, known bool) {
 	s.store.mu.Lock()
 	defer s.store.mu.Unlock()
 	b := s.store.busyRegions[id]
 	if b == nil || b.LastMinute > now.Unix() || b.LastMinute < now.Unix()-3*minute {
-		return minLoad, false
+		return minLoad, maxLoad, false
 	}
 	size := int64(len(b.Minutes))
 	for back := range min(size, b.LastMinute/minute, max(2, (b.LastMinute-since.Unix())/minute)) {
@@ -23,14 +29,15 @@ func (s Snapshot) SustainedLoad(id metasrv.RegionID, since, now time.Time) (minL
 		mean, recorded := cell.Mean.Load()
 		switch {
 		case !recorded, cell.Peak == load.Unknown: // an inherited load is only an estimate
-			return minLoad, known
+			return minLoad, maxLoad, known
 		case known:
 			minLoad = load.Load{Read: min(minLoad.Read, mean.Read), Write: min(minLoad.Write, mean.Write)}
+			maxLoad = load.Load{Read: max(maxLoad.Read, mean.Read), Write: max(maxLoad.Write, mean.Write)}
 		default:
-			minLoad, known = mean, true
+			minLoad, maxLoad, known = mean, mean, true
 		}
 	}
-	return minLoad, known
+	return minLoad, maxLoad, known
 }
 
 // recentMinutes is the number of minutes whose mean counts as the latest load.

@@ -67,6 +67,11 @@ func (h *History) RaiseCurrentLoad(l Load) {
 	h.read.current = newFloat16(max(h.read.current.float(), l.Read))
 }
 
+// SetCurrentLoad replaces the current load.
+func (h *History) SetCurrentLoad(l Load) {
+	h.write.current, h.read.current = newFloat16(l.Write), newFloat16(l.Read)
+}
+
 // IsNewPeak reports whether l, as reads plus writes, is higher than every sample in h.
 func (h *History) IsNewPeak(l Load) bool {
 	for i := range numSamples {

@@ -9,12 +9,9 @@ const (
 	Points = numSamples + ForecastPoints
 
 	forecastStep = hour / 2
-	// deviationPersistence is the fraction of the gap between a region's current and mean load that
-	// an Outlook assumes will last.
-	deviationPersistence = 0.75
 	// maxScale caps the factor by which an Outlook scales historical samples up to the expected
-	// load.
-	maxScale = 1.5
+	// load. peakMargin caps the factor by which that raises their peak.
+	maxScale, peakMargin = 3, 1.5
 )
 
 // Outlook is a vector of likely loads for a region: its historical samples, rescaled to the
@@ -25,33 +22,37 @@ type Outlook struct{ Write, Read [Points]float32 }
 // Outlook fills o with the region's likely loads as of now. For an empty history, all values are
 // zero.
 func (h *History) Outlook(now int64, o *Outlook) {
+	h.LastingOutlook(now, Load{Write: math.MaxFloat32, Read: math.MaxFloat32}, o)
+}
+
+// LastingOutlook is Outlook, but examines changes of the load that are larger than large. Those that
+// usually pass, such as bursts and daily jobs, show only in the forecasts. Others count in full.
+func (h *History) LastingOutlook(now int64, large Load, o *Outlook) {
 	if !h.HasObservations() {
 		*o = Outlook{}
 		return
 	}
-	seasonalWeight := h.errors.profileWeight(Hour)
-	h.write.fillOutlook(now, seasonalWeight, &o.Write)
-	h.read.fillOutlook(now, seasonalWeight, &o.Read)
+	// The daily profile of a single region is noisy, so it counts only if it predicts better.
+	seasonalWeight := max(0, 2*h.errors.profileWeight(Hour)-1)
+	h.write.fillOutlook(now, seasonalWeight, large.Write, &o.Write)
+	h.read.fillOutlook(now, seasonalWeight, large.Read, &o.Read)
 }
 
-func (t *series) fillOutlook(now int64, seasonalWeight float32, to *[Points]float32) {
-	sum := float32(0)
-	for i, s := range &t.samples {
-		to[i] = s.float()
-		sum += to[i]
-	}
-	current, mean := t.current.float(), sum/numSamples
+func (t *series) fillOutlook(now int64, seasonalWeight, large float32, to *[Points]float32) {
+	samples := t.decodeSamples(to)
+	current, mean, peak := t.current.float(), samples.mean, samples.peak
 	for i := range ForecastPoints {
 		targetTime := now + int64(i)*forecastStep + forecastStep/2
 		to[numSamples+i] = t.blendForecasts(current, now, targetTime, mean, forecastPointDecays[i], seasonalWeight)
 	}
-	// Adjust the samples so that their mean equals the expected load. Multiply them by at most
-	// maxScale and add the rest as an offset, because small samples don't predict the peaks of a
-	// much larger load.
-	expected := mean + (current-mean)*deviationPersistence
+	expected, isStep := t.lastingLoad(now, samples, large)
+	// Adjust the samples so that their mean equals the expected load. Multiply them as long as their
+	// peak stays near a load that has occurred, and add the rest as an offset.
 	scale := float32(1)
-	if mean > 0 {
-		scale = min(maxScale, expected/mean)
+	if isStep {
+		scale = 0
+	} else if peak > mean {
+		scale = max(0, min(maxScale, expected/mean, (peakMargin*max(peak, expected)-expected)/(peak-mean)))
 	}
 	rest := expected - mean*scale
 	for i := range numSamples {

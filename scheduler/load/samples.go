@@ -13,7 +13,7 @@ type Sample struct {
 // Samples returns the last n samples before the given Unix time, oldest first. Samples that predate
 // the history repeat its first observation.
 func (h *History) Samples(before int64, n int) []Sample {
-	last := (before/Window - 1 - floorMod(before/Window-1, sampleStride)) / sampleStride
+	last := lastSampleBefore(before)
 	list := make([]Sample, min(n, numSamples))
 	for i := range list {
 		number := last - int64(len(list)-1-i)
@@ -24,6 +24,11 @@ func (h *History) Samples(before int64, n int) []Sample {
 		}
 	}
 	return list
+}
+
+// lastSampleBefore returns the number of the latest sample at the given Unix time.
+func lastSampleBefore(at int64) int64 {
+	return (at/Window - 1 - floorMod(at/Window-1, sampleStride)) / sampleStride
 }
 
 // IsSample reports whether the Window ending at the given Unix time is retained as a sample.
@@ -44,4 +49,12 @@ func (h Horizon) LeadTimeSeconds() int64 { return [numHorizons]int64{1 * hour, 6
 // horizon h.
 func (h Horizon) IsTested(samples int) bool {
 	return int64(samples)*sampleStride*Window >= h.LeadTimeSeconds()+2*hour
+}
+
+// AddSamples adds the samples to sums, with writes and reads multiplied by factors. Each index
+// refers to the same time in all regions.
+func (h *History) AddSamples(sums *[Samples]float32, factors Load) {
+	for i := range sums {
+		sums[i] += factors.Write*h.write.samples[i].float() + factors.Read*h.read.samples[i].float()
+	}
 }

@@ -33,7 +33,8 @@ type mixer struct {
 func mixedScenario(t testing.TB, seed uint64) *Scenario {
 	t.Helper()
 	m := &mixer{random: rand.New(rand.NewPCG(seed, 0)), Scenario: &Scenario{
-		Step: 60, History: 4 * oneDay, CoarseHistory: true, Duration: 2 * oneDay, CopyMBps: 50, CopyCost: 0.6, Split: true, Series: map[string]Series{},
+		Step: 60, History: 4 * oneDay, CoarseHistory: true, Duration: 2 * oneDay, CopyMBps: 50, CopyCost: 0.6,
+		Split: true, Autoscale: true, Series: map[string]Series{},
 	}}
 	m.addSSDNodes()
 	m.addBaseLoad()

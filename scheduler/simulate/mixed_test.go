@@ -57,8 +57,7 @@ func checkMixedScenario(t *testing.T, n uint64) *Result {
 	}
 	var watch overloadWatch
 	r := playProduction(s, func(live *productionPolicy) Policy {
-		overloadReason := func(metasrv.NodeID) string { return "" }
-		return watch.wrap(live.decide, overloadReason)
+		return watch.wrap(live.decide, live.scheduler.OverloadReason)
 	})
 	still := playWithoutBalance(s)
 	t.Logf("SEED=%d: with/without balance: overload %.1f/%.1f, p99 %.3f/%.3f, hot %.3f/%.3f, moves %d/%d, splits %d/%d; %d undone, %.0f GB, %d leads (%s)",

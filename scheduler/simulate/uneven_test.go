@@ -116,7 +116,7 @@ func TestBurstsDoNotShuffleOtherTenants(t *testing.T) {
 func TestNewTableEachDayKeepsThePeak(t *testing.T) {
 	suite.Simulation(t)
 	s := emptyCluster(8, 2*oneDay, 3*oneDay)
-	s.Step, s.Series["first day"] = 300, pulse(300, 5*oneDay/300, 0, oneDay/300, 0)
+	s.Series["first day"] = pulse(300, 5*oneDay/300, 0, oneDay/300, 0)
 	for i := range 40 {
 		s.Regions = append(s.Regions, Region{MB: 5000, Replicas: evenPair(i, 0, 8), Write: flatLoad(25)})
 	}

@@ -1,0 +1,61 @@
+package autoadmin
+
+import (
+	"github.com/metasrv/metasrv/scheduler/history"
+	"github.com/metasrv/metasrv/scheduler/load"
+)
+
+const (
+	// A jump of a region's load is a third of a large swing, and a mere trace is a thirtieth.
+	jumpsPerLargeSwing, tracesPerLargeSwing = 3, 30
+	// A load has all but ended if it has fallen by the factor endedLoadRatio.
+	endedLoadRatio = 5
+	// notableRise is the rise of a node's utilisation that a new region may have caused.
+	notableRise = 0.05
+)
+
+// addLatestLoads adds the loads of the last minutes to the busiest regions. A history takes 40
+// minutes to follow a step. Meanwhile a plan would make room for load that has ended, and fill nodes
+// whose load has risen.
+func (b *balancer) addLatestLoads(m *roundState, c *clusterModel, loadHistory history.Snapshot) {
+	large := c.LargeSwing()
+	for i := range c.Regions {
+		r, id := &c.Regions[i], c.regionID(i)
+		if !r.History.HasObservations() { // only its nodes show the load of a new region
+			for _, index := range r.Replicas {
+				n := &c.Nodes[index]
+				n.Unsettled = n.Unsettled || n.Recent-n.Utilisation > notableRise
+			}
+		}
+		_, latest, known := loadHistory.LoadRange(id, m.now, m.now)
+		if !known {
+			continue
+		}
+		r.Latest = &load.Load{Write: latest.Write, Read: latest.Read}
+		low, high, _ := loadHistory.LoadRange(id, m.now.Add(-b.window*3/2), m.now)
+		current := r.History.Current()
+		level := load.Load{Write: levelAfterStep(current.Write, low.Write, high.Write, large.Write), Read: levelAfterStep(current.Read, low.Read, high.Read, large.Read)}
+		if level != current {
+			updated := *r.History
+			updated.SetCurrentLoad(level)
+			r.History = &updated
+		}
+		if hasJumped(level.Write, latest.Write, large.Write) || hasJumped(level.Read, latest.Read, large.Read) {
+			for _, n := range r.Replicas {
+				c.Nodes[n].Unsettled = true
+			}
+		}
+	}
+}
+
+// levelAfterStep returns the current load of a history, corrected by the range of the last minutes
+// if that is far away, or if the load has all but ended.
+func levelAfterStep(current, low, high, large float32) float32 {
+	nearest := min(max(current, low), high)
+	if hasJumped(current, nearest, large) || current > endedLoadRatio*high+large/tracesPerLargeSwing {
+		return nearest
+	}
+	return current
+}
+
+func hasJumped(from, to, large float32) bool { return max(to-from, from-to) > large/jumpsPerLargeSwing }

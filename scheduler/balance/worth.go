@@ -1,0 +1,103 @@
+package balance
+
+import (
+	"slices"
+
+	"github.com/metasrv/metasrv/scheduler/load"
+)
+
+const (
+	// lastingShare is the part of its price that a change must gain without the forecast.
+	lastingShare = 0.2
+	// minQuickRelief is the utilisation that a leader transfer must take from a hot node, if it has no
+	// lasting gain.
+	minQuickRelief = 0.01
+	// Below toleratedPastPeak, a peak of the past counts only in the objective function.
+	toleratedPastPeak = 1.1
+	// A node has dormant load if its past peak is dormantLoad above its expected peak.
+	dormantLoad = 0.15
+)
+
+// objection is why a change isn't made although it gains more than its price.
+type objection string
+
+const (
+	tooLittleLoad objection = "both nodes are nearly idle"
+	shortLived    objection = "its gain is not expected to last"
+	higherPeak    objection = "it would raise the peak load"
+)
+
+// objectionTo returns what speaks against shifting load between two nodes, or "".
+func (p *plan) objectionTo(op string, from, to int, d *loadDelta, price float32) objection {
+	a, b := &p.nodes[from], &p.nodes[to]
+	switch {
+	case max(a.peak, b.peak) < idleUtilisation:
+		return tooLittleLoad
+	case d.lastingGain(a, b) < lastingShare*price && !(op == Lead && p.relievesAtOnce(from, to, d)):
+		return shortLived
+	case p.raisesPeak(from, to, d):
+		return higherPeak
+	}
+	return ""
+}
+
+// relievesAtOnce reports whether a change takes a notable load from a hot node.
+func (p *plan) relievesAtOnce(from, to int, d *loadDelta) bool {
+	gives, shifted := from, forecastMean(&d.load)
+	if shifted < 0 {
+		gives, shifted = to, -shifted
+	}
+	return p.cluster.Nodes[gives].Hot() && shifted >= minQuickRelief*p.nodes[gives].capacity
+}
+
+// lastingGain returns the gain of a change without the forecast of the next two hours.
+func (d *loadDelta) lastingGain(from, to *node) float32 {
+	overload := d.overloadCost(from, -1, load.Samples) + d.overloadCost(to, 1, load.Samples)
+	return d.gainIn(from, to, 0, load.Samples) + d.gainIn(from, to, burstPoint, loadVectorLen) - overload
+}
+
+// gainIn returns the gain of a change in the elements [first, end) of the vector, without the
+// penalty for overload.
+func (d *loadDelta) gainIn(from, to *node, first, end int) (gain float32) {
+	both := 1/from.capacity + 1/to.capacity
+	for i := first; i < end; i++ {
+		gain += d.weighted[i] * (2*(from.deviation[i]-to.deviation[i]) - both*d.load[i])
+	}
+	return gain
+}
+
+// raisesPeak reports whether a change gives one of its nodes a peak that matters, and that is higher
+// than both have without it. Such a change at best passes an overload on.
+func (p *plan) raisesPeak(from, to int, d *loadDelta) bool {
+	a, b := p.nodes[from], p.nodes[to]
+	if !a.live || !b.live {
+		return false
+	}
+	record := min(OverloadedUtilisation, p.highestPeak)
+	harmless := peaks{latest: record, soon: record, ever: toleratedPastPeak, allBursts: 1}
+	if b.peaks().ever-b.peak > dormantLoad {
+		// Load that has come and gone may come again, as with a new table each day.
+		harmless.ever = record
+	}
+	limit := harmless.max(a.peaks()).max(b.peaks())
+	a.add(d, -1)
+	b.add(d, 1)
+	after := a.peaks().max(b.peaks())
+	if burst := d.load[burstPoint] - mean(d.load[:load.Samples]); max(burst, -burst) < p.largeBurst/4 {
+		after.allBursts = 0 // only large bursts must stay apart
+	}
+	return after.max(limit) != limit
+}
+
+// peaks has the highest utilisation of a node: in the last minutes, in the forecast, in the forecast
+// or the past as it really was, and if all large bursts came at once.
+type peaks struct{ latest, soon, ever, allBursts float32 }
+
+func (n *node) peaks() peaks {
+	soon := slices.Max(n.load[load.Samples:load.Points])
+	return peaks{n.latest / n.capacity, soon / n.capacity, max(soon, slices.Max(n.past[:])) / n.capacity, n.load[burstPoint] / n.capacity}
+}
+
+func (a peaks) max(b peaks) peaks {
+	return peaks{max(a.latest, b.latest), max(a.soon, b.soon), max(a.ever, b.ever), max(a.allBursts, b.allBursts)}
+}
