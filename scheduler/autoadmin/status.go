@@ -20,7 +20,7 @@ import (
 // maxReasonsPerPolicy limits how many reasons for held-back changes the status lists per policy.
 const maxReasonsPerPolicy = 10
 
-const reasonNearlyIdle = "all datanodes stay below 10 %, so nothing moves because of the load"
+const reasonNearlyIdle = "regions use less than 10 % of each datanode, so nothing moves because of the load"
 
 // roundStatus is the result of a round. It is not modified after it is stored.
 type roundStatus struct {

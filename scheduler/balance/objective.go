@@ -62,7 +62,7 @@ func (p *plan) initObjective() {
 		if n.live {
 			// An overload of a small node is as bad as one of a large node.
 			n.overloadWeight = overloadWeight * typicalCapacity / n.capacity / n.capacity
-			p.highestPeak, p.idle = max(p.highestPeak, slices.Max(n.past[:])/n.capacity), p.idle && n.peak < idleUtilisation
+			p.highestPeak, p.idle = max(p.highestPeak, slices.Max(n.past[:])/n.capacity), p.idle && p.isIdle(i)
 		}
 	}
 }

@@ -66,7 +66,7 @@ const (
 	// A replica is small if it takes less than smallReplicaFraction of its node's used space.
 	// Moving a small replica achieves little, so the next plan runs early.
 	diskImbalanceTolerance = 0.15
-	minDiskGap             = 0.05
+	minDiskGap             = 0.03
 	minImbalanceMB         = 500
 	coldLoadRatio          = 0.25
 	smallReplicaFraction   = 0.002

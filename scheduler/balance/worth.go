@@ -31,7 +31,7 @@ const (
 func (p *plan) objectionTo(op string, from, to int, d *loadDelta, price float32) objection {
 	a, b := &p.nodes[from], &p.nodes[to]
 	switch {
-	case max(a.peak, b.peak) < idleUtilisation:
+	case p.isIdle(from) && p.isIdle(to):
 		return tooLittleLoad
 	case d.lastingGain(a, b) < lastingShare*price && !(op == Lead && p.relievesAtOnce(from, to, d)):
 		return shortLived
@@ -39,6 +39,15 @@ func (p *plan) objectionTo(op string, from, to int, d *loadDelta, price float32)
 		return higherPeak
 	}
 	return ""
+}
+
+// isIdle reports whether a node's load is too low to matter. Its capacity may be overestimated, so
+// half of that load matters if the node measures more.
+func (p *plan) isIdle(node int) bool {
+	if p.cluster.Nodes[node].Utilisation >= lowUtilisation {
+		return p.nodes[node].peak < idleUtilisation/2
+	}
+	return p.nodes[node].peak < idleUtilisation
 }
 
 // relievesAtOnce reports whether a change takes a notable load from a hot node.

@@ -27,7 +27,7 @@ func TestScreenshots(t *testing.T) {
 		t.Skip("needs -screenshots")
 	}
 	b := startBrowser(t)
-	c := startDatabase(t, 120, "eu-1a", "eu-1a", "eu-1b", "eu-1b", "eu-1c", "eu-1c")
+	c := startDatabase(t, 600, "eu-1a", "eu-1a", "eu-1b", "eu-1b", "eu-1c", "eu-1c")
 	defer b.open("about:blank")
 	root := "http://" + c.Members[0].HTTP + "/ui/"
 	t.Logf("recording load for %s at %s", *history, root)
