@@ -86,8 +86,8 @@ func parseCapacityUnits(field string, options map[string]string, name string) (u
 	return units, nil
 }
 
-// throughputMarker is a substring of both OptionRCUs and OptionWCUs. A record that doesn't contain
-// it reserves no throughput and need not be decoded.
+// throughputMarker is a substring of the options that reserve or limit throughput. A record that
+// doesn't contain it need not be decoded.
 var throughputMarker = []byte("cu_per_second")
 
 // TablesWithReservations yields the ids of the tables that reserve throughput.
@@ -127,7 +127,7 @@ func ThroughputIn(value []byte) Throughput {
 }
 
 // decodeOptions decodes the options from the encoded table record in value. It may return nil if
-// the table reserves no throughput.
+// the table neither reserves nor limits throughput.
 func decodeOptions(value []byte) map[string]string {
 	// Fast path: skip decoding, because most tables reserve nothing and may have hundreds of
 	// columns.

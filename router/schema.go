@@ -28,6 +28,9 @@ func (a *applier) changeTable(tx state.Tx, cmd *storagepb.ChangeTable) (*storage
 	if _, refused := errors.AsType[*metasrv.Error](err); refused && cmd.Replacement != nil {
 		return catalog.AlterTable(tx, &storagepb.AlterTable{TableId: cmd.TableId, ExpectedSchemaVersion: cmd.ExpectedSchemaVersion, Schema: cmd.Replacement})
 	}
+	if errors.Is(err, metasrv.ErrNodeLacksAbility) && tx.ClusterVersion() >= catalog.LimitsMinVersion && catalog.ChangesOnlyLimits(cmd) {
+		return catalog.AlterOptions(tx, cmd) // datanodes get their shares without the schema
+	}
 	return result, err
 }
 

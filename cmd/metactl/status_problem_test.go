@@ -139,6 +139,7 @@ func exampleProblems() map[string][]health.Problem {
 		all["RegionsInOneZone"] = append(all["RegionsInOneZone"], health.RegionsInOneZone(2, 1024<<32, "eu", 1, 3, c))
 	}
 	all["AuthMissing"], all["TLSPreventsElection"] = []health.Problem{health.AuthMissing("m2")}, []health.Problem{health.TLSPreventsElection()}
+	all["LimitNotEnforced"] = []health.Problem{health.LimitNotEnforced(3, metasrv.TableName{Catalog: "greptime", Schema: "public", Table: "cpu"}, 1)}
 	all["NodeLacksAbilities"] = []health.Problem{health.NodeLacksAbilities(3, metasrvpb.AbilitiesOf(metasrvpb.Ability_ABILITY_TTL), 2, 1)}
 	all["NodeTLSFailures"] = []health.Problem{health.NodeTLSFailures("m1", "from 10.0.0.7")}
 	all["RestoredTokensUnconfirmed"] = []health.Problem{health.RestoredTokensUnconfirmed([]string{"ann (admin)"})}

@@ -142,7 +142,9 @@ func causeFaults(t *testing.T, c *client.Client) {
 	node := clienttest.StartDatanode(t, c, 1)
 	defer node.Stop()
 	nodes := map[uint64]*clienttest.Datanode{node.ID: node}
-	if _, err := clienttest.CreateTable(t.Context(), c, nodes, clienttest.HashTable("cpu", 1, 1)); err != nil {
+	table := clienttest.HashTable("cpu", 1, 1)
+	table.Schema.Options = map[string]string{"max_wcu_per_second": "100"}
+	if _, err := clienttest.CreateTable(t.Context(), c, nodes, table); err != nil {
 		t.Fatal(err)
 	}
 	rule := &metasrvpb.PlacementRule{Name: "eu", Require: map[string]string{"zone": "eu"}}

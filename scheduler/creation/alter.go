@@ -26,6 +26,9 @@ func (l *Loop) ReserveThroughput(ctx context.Context, id metasrv.TableID, schema
 	if err != nil {
 		return nil, err
 	}
+	if err := catalog.CheckLimits(view, schema.GetOptions(), stored); err != nil {
+		return nil, err
+	}
 	nothing := func(uint64) {}
 	reserved := catalog.ThroughputIn(stored)
 	if wanted.RCUs <= reserved.RCUs && wanted.WCUs <= reserved.WCUs {

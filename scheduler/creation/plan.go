@@ -52,6 +52,9 @@ func (l *Loop) Plan(
 	if err != nil {
 		return nil, nil, err
 	}
+	if err := catalog.CheckLimits(view, req.GetSchema().GetOptions(), nil); err != nil {
+		return nil, nil, err
+	}
 	perReplica := reserved.PerRegion(len(regions))
 	settings, err := decision.SettingsOf(view)
 	if err != nil {

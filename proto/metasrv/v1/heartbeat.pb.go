@@ -207,7 +207,9 @@ type HeartbeatRequest struct {
 	// Without it, metasrv judges the datanode by its heartbeats alone.
 	Health *HealthReport `protobuf:"bytes,45,opt,name=health,proto3" json:"health,omitempty"`
 	// A datanode that executes StartHash sets it in each request, even if it is empty.
-	Hashes        *HashReport `protobuf:"bytes,46,opt,name=hashes,proto3" json:"hashes,omitempty"`
+	Hashes *HashReport `protobuf:"bytes,46,opt,name=hashes,proto3" json:"hashes,omitempty"`
+	// A datanode that enforces the limits of tables sets it in each request, even if it is empty.
+	Demand        *DemandReport `protobuf:"bytes,47,opt,name=demand,proto3" json:"demand,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -448,6 +450,13 @@ func (x *HeartbeatRequest) GetHealth() *HealthReport {
 func (x *HeartbeatRequest) GetHashes() *HashReport {
 	if x != nil {
 		return x.Hashes
+	}
+	return nil
+}
+
+func (x *HeartbeatRequest) GetDemand() *DemandReport {
+	if x != nil {
+		return x.Demand
 	}
 	return nil
 }
@@ -2201,7 +2210,9 @@ type HeartbeatResponse struct {
 	// Only in the first response to a request with a HealthReport.
 	HealthAdvice *HealthAdvice `protobuf:"bytes,41,opt,name=health_advice,json=healthAdvice,proto3" json:"health_advice,omitempty"`
 	// Only for datanodes that send a HashReport.
-	StartHashes   []*StartHash `protobuf:"bytes,42,rep,name=start_hashes,json=startHashes,proto3" json:"start_hashes,omitempty"`
+	StartHashes []*StartHash `protobuf:"bytes,42,rep,name=start_hashes,json=startHashes,proto3" json:"start_hashes,omitempty"`
+	// Only for datanodes that send a DemandReport. If it is absent, the node keeps its shares.
+	LimitShares   *LimitShares `protobuf:"bytes,43,opt,name=limit_shares,json=limitShares,proto3" json:"limit_shares,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2379,6 +2390,13 @@ func (x *HeartbeatResponse) GetHealthAdvice() *HealthAdvice {
 func (x *HeartbeatResponse) GetStartHashes() []*StartHash {
 	if x != nil {
 		return x.StartHashes
+	}
+	return nil
+}
+
+func (x *HeartbeatResponse) GetLimitShares() *LimitShares {
+	if x != nil {
+		return x.LimitShares
 	}
 	return nil
 }
@@ -3721,7 +3739,7 @@ var File_metasrv_v1_heartbeat_proto protoreflect.FileDescriptor
 const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\n" +
 	"\x1ametasrv/v1/heartbeat.proto\x12\n" +
-	"metasrv.v1\x1a\x15metasrv/v1/fork.proto\x1a\x17metasrv/v1/header.proto\x1a\x1emetasrv/v1/health_report.proto\x1a\x1bmetasrv/v1/key_sample.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\x1a\x1dmetasrv/v1/verification.proto\"\xe9\v\n" +
+	"metasrv.v1\x1a\x15metasrv/v1/fork.proto\x1a\x17metasrv/v1/header.proto\x1a\x1emetasrv/v1/health_report.proto\x1a\x1bmetasrv/v1/key_sample.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\x1a\x1cmetasrv/v1/table_limit.proto\x1a\x1dmetasrv/v1/verification.proto\"\x9b\f\n" +
 	"\x10HeartbeatRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12$\n" +
 	"\x04peer\x18\x02 \x01(\v2\x10.metasrv.v1.PeerR\x04peer\x12\x1b\n" +
@@ -3755,7 +3773,8 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"wallTimeMs\x124\n" +
 	"\x13storage_incarnation\x18, \x01(\x04H\x01R\x12storageIncarnation\x88\x01\x01\x120\n" +
 	"\x06health\x18- \x01(\v2\x18.metasrv.v1.HealthReportR\x06health\x12.\n" +
-	"\x06hashes\x18. \x01(\v2\x16.metasrv.v1.HashReportR\x06hashesB\t\n" +
+	"\x06hashes\x18. \x01(\v2\x16.metasrv.v1.HashReportR\x06hashes\x120\n" +
+	"\x06demand\x18/ \x01(\v2\x18.metasrv.v1.DemandReportR\x06demandB\t\n" +
 	"\a_digestB\x16\n" +
 	"\x14_storage_incarnation\"G\n" +
 	"\vLeasePolicy\x12\x19\n" +
@@ -3923,7 +3942,7 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error\"\xe0\a\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"\x9c\b\n" +
 	"\x11HeartbeatResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12\x18\n" +
 	"\apayload\x18\x02 \x03(\fR\apayload\x12\x1a\n" +
@@ -3947,7 +3966,8 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"wallTimeMs\x12+\n" +
 	"\x11schemas_unsettled\x18# \x01(\bR\x10schemasUnsettled\x12=\n" +
 	"\rhealth_advice\x18) \x01(\v2\x18.metasrv.v1.HealthAdviceR\fhealthAdvice\x128\n" +
-	"\fstart_hashes\x18* \x03(\v2\x15.metasrv.v1.StartHashR\vstartHashesB\t\n" +
+	"\fstart_hashes\x18* \x03(\v2\x15.metasrv.v1.StartHashR\vstartHashes\x12:\n" +
+	"\flimit_shares\x18+ \x01(\v2\x17.metasrv.v1.LimitSharesR\vlimitSharesB\t\n" +
 	"\a_digest\"\x98\x05\n" +
 	"\vInstruction\x129\n" +
 	"\vdrop_region\x18\x01 \x01(\v2\x16.metasrv.v1.DropRegionH\x00R\n" +
@@ -4137,18 +4157,20 @@ var file_metasrv_v1_heartbeat_proto_goTypes = []any{
 	(*FillReport)(nil),           // 48: metasrv.v1.FillReport
 	(*HealthReport)(nil),         // 49: metasrv.v1.HealthReport
 	(*HashReport)(nil),           // 50: metasrv.v1.HashReport
-	(*Table)(nil),                // 51: metasrv.v1.Table
-	(*RegionKeys)(nil),           // 52: metasrv.v1.RegionKeys
-	(*Fork)(nil),                 // 53: metasrv.v1.Fork
-	(*TableName)(nil),            // 54: metasrv.v1.TableName
-	(Ability)(0),                 // 55: metasrv.v1.Ability
-	(*ResponseHeader)(nil),       // 56: metasrv.v1.ResponseHeader
-	(*SampleKeys)(nil),           // 57: metasrv.v1.SampleKeys
-	(*HealthAdvice)(nil),         // 58: metasrv.v1.HealthAdvice
-	(*StartHash)(nil),            // 59: metasrv.v1.StartHash
-	(*SetSchema)(nil),            // 60: metasrv.v1.SetSchema
-	(*Lineage)(nil),              // 61: metasrv.v1.Lineage
-	(*Region)(nil),               // 62: metasrv.v1.Region
+	(*DemandReport)(nil),         // 51: metasrv.v1.DemandReport
+	(*Table)(nil),                // 52: metasrv.v1.Table
+	(*RegionKeys)(nil),           // 53: metasrv.v1.RegionKeys
+	(*Fork)(nil),                 // 54: metasrv.v1.Fork
+	(*TableName)(nil),            // 55: metasrv.v1.TableName
+	(Ability)(0),                 // 56: metasrv.v1.Ability
+	(*ResponseHeader)(nil),       // 57: metasrv.v1.ResponseHeader
+	(*SampleKeys)(nil),           // 58: metasrv.v1.SampleKeys
+	(*HealthAdvice)(nil),         // 59: metasrv.v1.HealthAdvice
+	(*StartHash)(nil),            // 60: metasrv.v1.StartHash
+	(*LimitShares)(nil),          // 61: metasrv.v1.LimitShares
+	(*SetSchema)(nil),            // 62: metasrv.v1.SetSchema
+	(*Lineage)(nil),              // 63: metasrv.v1.Lineage
+	(*Region)(nil),               // 64: metasrv.v1.Region
 }
 var file_metasrv_v1_heartbeat_proto_depIdxs = []int32{
 	45, // 0: metasrv.v1.HeartbeatRequest.header:type_name -> metasrv.v1.RequestHeader
@@ -4169,79 +4191,81 @@ var file_metasrv_v1_heartbeat_proto_depIdxs = []int32{
 	16, // 15: metasrv.v1.HeartbeatRequest.unlisted_stats:type_name -> metasrv.v1.RegionStat
 	49, // 16: metasrv.v1.HeartbeatRequest.health:type_name -> metasrv.v1.HealthReport
 	50, // 17: metasrv.v1.HeartbeatRequest.hashes:type_name -> metasrv.v1.HashReport
-	46, // 18: metasrv.v1.WrongAddress.peer:type_name -> metasrv.v1.Peer
-	51, // 19: metasrv.v1.TableDescription.definition:type_name -> metasrv.v1.Table
-	7,  // 20: metasrv.v1.TableDescription.replicas:type_name -> metasrv.v1.ReplicaDescription
-	24, // 21: metasrv.v1.ReplicaDescription.config:type_name -> metasrv.v1.RegionConfig
-	52, // 22: metasrv.v1.ReplicaDescription.keys:type_name -> metasrv.v1.RegionKeys
-	46, // 23: metasrv.v1.GroupStatus.writer:type_name -> metasrv.v1.Peer
-	10, // 24: metasrv.v1.GroupStatus.members:type_name -> metasrv.v1.GroupMember
-	46, // 25: metasrv.v1.GroupMember.peer:type_name -> metasrv.v1.Peer
-	53, // 26: metasrv.v1.InSyncChange.fork:type_name -> metasrv.v1.Fork
-	12, // 27: metasrv.v1.InSyncResult.change:type_name -> metasrv.v1.InSyncChange
-	41, // 28: metasrv.v1.NodeStat.attrs:type_name -> metasrv.v1.NodeStat.AttrsEntry
-	54, // 29: metasrv.v1.RegionStat.table_name:type_name -> metasrv.v1.TableName
-	0,  // 30: metasrv.v1.RegionStat.role:type_name -> metasrv.v1.ReplicaRole
-	17, // 31: metasrv.v1.RegionStat.replica_states:type_name -> metasrv.v1.ReplicaState
-	42, // 32: metasrv.v1.RegionStat.attrs:type_name -> metasrv.v1.RegionStat.AttrsEntry
-	46, // 33: metasrv.v1.ReplicaStat.peer:type_name -> metasrv.v1.Peer
-	1,  // 34: metasrv.v1.NodeInfo.role:type_name -> metasrv.v1.NodeRole
-	43, // 35: metasrv.v1.NodeInfo.labels:type_name -> metasrv.v1.NodeInfo.LabelsEntry
-	44, // 36: metasrv.v1.NodeInfo.attrs:type_name -> metasrv.v1.NodeInfo.AttrsEntry
-	20, // 37: metasrv.v1.NodeInfo.capacity:type_name -> metasrv.v1.Capacity
-	55, // 38: metasrv.v1.NodeInfo.abilities:type_name -> metasrv.v1.Ability
-	56, // 39: metasrv.v1.HeartbeatResponse.header:type_name -> metasrv.v1.ResponseHeader
-	11, // 40: metasrv.v1.HeartbeatResponse.ungranted:type_name -> metasrv.v1.ReplicaRef
-	13, // 41: metasrv.v1.HeartbeatResponse.in_sync_results:type_name -> metasrv.v1.InSyncResult
-	9,  // 42: metasrv.v1.HeartbeatResponse.group:type_name -> metasrv.v1.GroupStatus
-	5,  // 43: metasrv.v1.HeartbeatResponse.describe:type_name -> metasrv.v1.DescribeTable
-	57, // 44: metasrv.v1.HeartbeatResponse.sample_keys:type_name -> metasrv.v1.SampleKeys
-	3,  // 45: metasrv.v1.HeartbeatResponse.lease_policies:type_name -> metasrv.v1.LeasePolicy
-	58, // 46: metasrv.v1.HeartbeatResponse.health_advice:type_name -> metasrv.v1.HealthAdvice
-	59, // 47: metasrv.v1.HeartbeatResponse.start_hashes:type_name -> metasrv.v1.StartHash
-	34, // 48: metasrv.v1.Instruction.drop_region:type_name -> metasrv.v1.DropRegion
-	26, // 49: metasrv.v1.Instruction.open_region:type_name -> metasrv.v1.OpenRegion
-	27, // 50: metasrv.v1.Instruction.close_region:type_name -> metasrv.v1.CloseRegion
-	28, // 51: metasrv.v1.Instruction.promote_region:type_name -> metasrv.v1.PromoteRegion
-	29, // 52: metasrv.v1.Instruction.demote_region:type_name -> metasrv.v1.DemoteRegion
-	30, // 53: metasrv.v1.Instruction.flush_region:type_name -> metasrv.v1.FlushRegion
-	31, // 54: metasrv.v1.Instruction.catch_up_region:type_name -> metasrv.v1.CatchUpRegion
-	32, // 55: metasrv.v1.Instruction.add_learner:type_name -> metasrv.v1.AddLearner
-	33, // 56: metasrv.v1.Instruction.invalidate_caches:type_name -> metasrv.v1.InvalidateCaches
-	60, // 57: metasrv.v1.Instruction.set_schema:type_name -> metasrv.v1.SetSchema
-	25, // 58: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
-	61, // 59: metasrv.v1.RegionConfig.lineage:type_name -> metasrv.v1.Lineage
-	53, // 60: metasrv.v1.RegionConfig.forks:type_name -> metasrv.v1.Fork
-	46, // 61: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
-	24, // 62: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 63: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 64: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 65: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 66: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
-	51, // 67: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
-	62, // 68: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
-	53, // 69: metasrv.v1.DropRegion.forks:type_name -> metasrv.v1.Fork
-	45, // 70: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
-	56, // 71: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
-	46, // 72: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
-	45, // 73: metasrv.v1.AssignNodeIdRequest.header:type_name -> metasrv.v1.RequestHeader
-	1,  // 74: metasrv.v1.AssignNodeIdRequest.role:type_name -> metasrv.v1.NodeRole
-	56, // 75: metasrv.v1.AssignNodeIdResponse.header:type_name -> metasrv.v1.ResponseHeader
-	45, // 76: metasrv.v1.CheckCatchUpRequest.header:type_name -> metasrv.v1.RequestHeader
-	56, // 77: metasrv.v1.CheckCatchUpResponse.header:type_name -> metasrv.v1.ResponseHeader
-	2,  // 78: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
-	35, // 79: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
-	37, // 80: metasrv.v1.Heartbeat.AssignNodeId:input_type -> metasrv.v1.AssignNodeIdRequest
-	39, // 81: metasrv.v1.Heartbeat.CheckCatchUp:input_type -> metasrv.v1.CheckCatchUpRequest
-	22, // 82: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
-	36, // 83: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
-	38, // 84: metasrv.v1.Heartbeat.AssignNodeId:output_type -> metasrv.v1.AssignNodeIdResponse
-	40, // 85: metasrv.v1.Heartbeat.CheckCatchUp:output_type -> metasrv.v1.CheckCatchUpResponse
-	82, // [82:86] is the sub-list for method output_type
-	78, // [78:82] is the sub-list for method input_type
-	78, // [78:78] is the sub-list for extension type_name
-	78, // [78:78] is the sub-list for extension extendee
-	0,  // [0:78] is the sub-list for field type_name
+	51, // 18: metasrv.v1.HeartbeatRequest.demand:type_name -> metasrv.v1.DemandReport
+	46, // 19: metasrv.v1.WrongAddress.peer:type_name -> metasrv.v1.Peer
+	52, // 20: metasrv.v1.TableDescription.definition:type_name -> metasrv.v1.Table
+	7,  // 21: metasrv.v1.TableDescription.replicas:type_name -> metasrv.v1.ReplicaDescription
+	24, // 22: metasrv.v1.ReplicaDescription.config:type_name -> metasrv.v1.RegionConfig
+	53, // 23: metasrv.v1.ReplicaDescription.keys:type_name -> metasrv.v1.RegionKeys
+	46, // 24: metasrv.v1.GroupStatus.writer:type_name -> metasrv.v1.Peer
+	10, // 25: metasrv.v1.GroupStatus.members:type_name -> metasrv.v1.GroupMember
+	46, // 26: metasrv.v1.GroupMember.peer:type_name -> metasrv.v1.Peer
+	54, // 27: metasrv.v1.InSyncChange.fork:type_name -> metasrv.v1.Fork
+	12, // 28: metasrv.v1.InSyncResult.change:type_name -> metasrv.v1.InSyncChange
+	41, // 29: metasrv.v1.NodeStat.attrs:type_name -> metasrv.v1.NodeStat.AttrsEntry
+	55, // 30: metasrv.v1.RegionStat.table_name:type_name -> metasrv.v1.TableName
+	0,  // 31: metasrv.v1.RegionStat.role:type_name -> metasrv.v1.ReplicaRole
+	17, // 32: metasrv.v1.RegionStat.replica_states:type_name -> metasrv.v1.ReplicaState
+	42, // 33: metasrv.v1.RegionStat.attrs:type_name -> metasrv.v1.RegionStat.AttrsEntry
+	46, // 34: metasrv.v1.ReplicaStat.peer:type_name -> metasrv.v1.Peer
+	1,  // 35: metasrv.v1.NodeInfo.role:type_name -> metasrv.v1.NodeRole
+	43, // 36: metasrv.v1.NodeInfo.labels:type_name -> metasrv.v1.NodeInfo.LabelsEntry
+	44, // 37: metasrv.v1.NodeInfo.attrs:type_name -> metasrv.v1.NodeInfo.AttrsEntry
+	20, // 38: metasrv.v1.NodeInfo.capacity:type_name -> metasrv.v1.Capacity
+	56, // 39: metasrv.v1.NodeInfo.abilities:type_name -> metasrv.v1.Ability
+	57, // 40: metasrv.v1.HeartbeatResponse.header:type_name -> metasrv.v1.ResponseHeader
+	11, // 41: metasrv.v1.HeartbeatResponse.ungranted:type_name -> metasrv.v1.ReplicaRef
+	13, // 42: metasrv.v1.HeartbeatResponse.in_sync_results:type_name -> metasrv.v1.InSyncResult
+	9,  // 43: metasrv.v1.HeartbeatResponse.group:type_name -> metasrv.v1.GroupStatus
+	5,  // 44: metasrv.v1.HeartbeatResponse.describe:type_name -> metasrv.v1.DescribeTable
+	58, // 45: metasrv.v1.HeartbeatResponse.sample_keys:type_name -> metasrv.v1.SampleKeys
+	3,  // 46: metasrv.v1.HeartbeatResponse.lease_policies:type_name -> metasrv.v1.LeasePolicy
+	59, // 47: metasrv.v1.HeartbeatResponse.health_advice:type_name -> metasrv.v1.HealthAdvice
+	60, // 48: metasrv.v1.HeartbeatResponse.start_hashes:type_name -> metasrv.v1.StartHash
+	61, // 49: metasrv.v1.HeartbeatResponse.limit_shares:type_name -> metasrv.v1.LimitShares
+	34, // 50: metasrv.v1.Instruction.drop_region:type_name -> metasrv.v1.DropRegion
+	26, // 51: metasrv.v1.Instruction.open_region:type_name -> metasrv.v1.OpenRegion
+	27, // 52: metasrv.v1.Instruction.close_region:type_name -> metasrv.v1.CloseRegion
+	28, // 53: metasrv.v1.Instruction.promote_region:type_name -> metasrv.v1.PromoteRegion
+	29, // 54: metasrv.v1.Instruction.demote_region:type_name -> metasrv.v1.DemoteRegion
+	30, // 55: metasrv.v1.Instruction.flush_region:type_name -> metasrv.v1.FlushRegion
+	31, // 56: metasrv.v1.Instruction.catch_up_region:type_name -> metasrv.v1.CatchUpRegion
+	32, // 57: metasrv.v1.Instruction.add_learner:type_name -> metasrv.v1.AddLearner
+	33, // 58: metasrv.v1.Instruction.invalidate_caches:type_name -> metasrv.v1.InvalidateCaches
+	62, // 59: metasrv.v1.Instruction.set_schema:type_name -> metasrv.v1.SetSchema
+	25, // 60: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
+	63, // 61: metasrv.v1.RegionConfig.lineage:type_name -> metasrv.v1.Lineage
+	54, // 62: metasrv.v1.RegionConfig.forks:type_name -> metasrv.v1.Fork
+	46, // 63: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
+	24, // 64: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 65: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 66: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 67: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 68: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
+	52, // 69: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
+	64, // 70: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
+	54, // 71: metasrv.v1.DropRegion.forks:type_name -> metasrv.v1.Fork
+	45, // 72: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
+	57, // 73: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
+	46, // 74: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
+	45, // 75: metasrv.v1.AssignNodeIdRequest.header:type_name -> metasrv.v1.RequestHeader
+	1,  // 76: metasrv.v1.AssignNodeIdRequest.role:type_name -> metasrv.v1.NodeRole
+	57, // 77: metasrv.v1.AssignNodeIdResponse.header:type_name -> metasrv.v1.ResponseHeader
+	45, // 78: metasrv.v1.CheckCatchUpRequest.header:type_name -> metasrv.v1.RequestHeader
+	57, // 79: metasrv.v1.CheckCatchUpResponse.header:type_name -> metasrv.v1.ResponseHeader
+	2,  // 80: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
+	35, // 81: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
+	37, // 82: metasrv.v1.Heartbeat.AssignNodeId:input_type -> metasrv.v1.AssignNodeIdRequest
+	39, // 83: metasrv.v1.Heartbeat.CheckCatchUp:input_type -> metasrv.v1.CheckCatchUpRequest
+	22, // 84: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
+	36, // 85: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
+	38, // 86: metasrv.v1.Heartbeat.AssignNodeId:output_type -> metasrv.v1.AssignNodeIdResponse
+	40, // 87: metasrv.v1.Heartbeat.CheckCatchUp:output_type -> metasrv.v1.CheckCatchUpResponse
+	84, // [84:88] is the sub-list for method output_type
+	80, // [80:84] is the sub-list for method input_type
+	80, // [80:80] is the sub-list for extension type_name
+	80, // [80:80] is the sub-list for extension extendee
+	0,  // [0:80] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_heartbeat_proto_init() }
@@ -4256,6 +4280,7 @@ func file_metasrv_v1_heartbeat_proto_init() {
 	file_metasrv_v1_lineage_proto_init()
 	file_metasrv_v1_method_spec_proto_init()
 	file_metasrv_v1_table_proto_init()
+	file_metasrv_v1_table_limit_proto_init()
 	file_metasrv_v1_verification_proto_init()
 	file_metasrv_v1_heartbeat_proto_msgTypes[0].OneofWrappers = []any{}
 	file_metasrv_v1_heartbeat_proto_msgTypes[20].OneofWrappers = []any{}

@@ -506,8 +506,8 @@ type TableSchema struct {
 	PrimaryKey []string `protobuf:"bytes,2,rep,name=primary_key,json=primaryKey,proto3" json:"primary_key,omitempty"`
 	// Name of the column with the time of a row. Empty if there is none.
 	TimeIndex string `protobuf:"bytes,3,opt,name=time_index,json=timeIndex,proto3" json:"time_index,omitempty"`
-	// metasrv acts on two options, which reserve throughput for the whole table: rcu_per_second and
-	// wcu_per_second. Their values are whole numbers. It stores and returns the others.
+	// rcu_per_second and wcu_per_second reserve throughput for the whole table. max_rcu_per_second and
+	// max_wcu_per_second limit it. Their values are whole numbers. metasrv stores and returns the others.
 	Options map[string]string `protobuf:"bytes,4,rep,name=options,proto3" json:"options,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Datanodes delete rows whose time index is older than this. 0: never. metasrv sets it from the
 	// option ttl, in Catalog.ChangeTable and for a table that is created with a version.

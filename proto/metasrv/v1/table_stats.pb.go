@@ -144,8 +144,13 @@ type TableStats struct {
 	UnservedRegions uint32 `protobuf:"varint,7,opt,name=unserved_regions,json=unservedRegions,proto3" json:"unserved_regions,omitempty"`
 	// Regions that refuse writes, because they have too few in-sync replicas.
 	ReadOnlyRegions uint32 `protobuf:"varint,8,opt,name=read_only_regions,json=readOnlyRegions,proto3" json:"read_only_regions,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Absent if metasrv enforces no such limit for the table.
+	ReadLimit  *LimitStats `protobuf:"bytes,9,opt,name=read_limit,json=readLimit,proto3" json:"read_limit,omitempty"`
+	WriteLimit *LimitStats `protobuf:"bytes,10,opt,name=write_limit,json=writeLimit,proto3" json:"write_limit,omitempty"`
+	// Datanodes with replicas of the table that don't enforce its limits, sorted.
+	UnlimitedNodeIds []uint64 `protobuf:"varint,11,rep,packed,name=unlimited_node_ids,json=unlimitedNodeIds,proto3" json:"unlimited_node_ids,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *TableStats) Reset() {
@@ -234,18 +239,39 @@ func (x *TableStats) GetReadOnlyRegions() uint32 {
 	return 0
 }
 
+func (x *TableStats) GetReadLimit() *LimitStats {
+	if x != nil {
+		return x.ReadLimit
+	}
+	return nil
+}
+
+func (x *TableStats) GetWriteLimit() *LimitStats {
+	if x != nil {
+		return x.WriteLimit
+	}
+	return nil
+}
+
+func (x *TableStats) GetUnlimitedNodeIds() []uint64 {
+	if x != nil {
+		return x.UnlimitedNodeIds
+	}
+	return nil
+}
+
 var File_metasrv_v1_table_stats_proto protoreflect.FileDescriptor
 
 const file_metasrv_v1_table_stats_proto_rawDesc = "" +
 	"\n" +
 	"\x1cmetasrv/v1/table_stats.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\"f\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1cmetasrv/v1/table_limit.proto\"f\n" +
 	"\x14GetTableStatsRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12\x1b\n" +
 	"\ttable_ids\x18\x02 \x03(\x04R\btableIds\"{\n" +
 	"\x15GetTableStatsResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12.\n" +
-	"\x06tables\x18\x02 \x03(\v2\x16.metasrv.v1.TableStatsR\x06tables\"\xa3\x02\n" +
+	"\x06tables\x18\x02 \x03(\v2\x16.metasrv.v1.TableStatsR\x06tables\"\xc1\x03\n" +
 	"\n" +
 	"TableStats\x12\x19\n" +
 	"\btable_id\x18\x01 \x01(\x04R\atableId\x12\x18\n" +
@@ -256,7 +282,13 @@ const file_metasrv_v1_table_stats_proto_rawDesc = "" +
 	"\x12unreported_regions\x18\x05 \x01(\rR\x11unreportedRegions\x12'\n" +
 	"\x0fproblem_regions\x18\x06 \x01(\rR\x0eproblemRegions\x12)\n" +
 	"\x10unserved_regions\x18\a \x01(\rR\x0funservedRegions\x12*\n" +
-	"\x11read_only_regions\x18\b \x01(\rR\x0freadOnlyRegionsB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"\x11read_only_regions\x18\b \x01(\rR\x0freadOnlyRegions\x125\n" +
+	"\n" +
+	"read_limit\x18\t \x01(\v2\x16.metasrv.v1.LimitStatsR\treadLimit\x127\n" +
+	"\vwrite_limit\x18\n" +
+	" \x01(\v2\x16.metasrv.v1.LimitStatsR\n" +
+	"writeLimit\x12,\n" +
+	"\x12unlimited_node_ids\x18\v \x03(\x04R\x10unlimitedNodeIdsB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_table_stats_proto_rawDescOnce sync.Once
@@ -277,16 +309,19 @@ var file_metasrv_v1_table_stats_proto_goTypes = []any{
 	(*TableStats)(nil),            // 2: metasrv.v1.TableStats
 	(*RequestHeader)(nil),         // 3: metasrv.v1.RequestHeader
 	(*ResponseHeader)(nil),        // 4: metasrv.v1.ResponseHeader
+	(*LimitStats)(nil),            // 5: metasrv.v1.LimitStats
 }
 var file_metasrv_v1_table_stats_proto_depIdxs = []int32{
 	3, // 0: metasrv.v1.GetTableStatsRequest.header:type_name -> metasrv.v1.RequestHeader
 	4, // 1: metasrv.v1.GetTableStatsResponse.header:type_name -> metasrv.v1.ResponseHeader
 	2, // 2: metasrv.v1.GetTableStatsResponse.tables:type_name -> metasrv.v1.TableStats
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	5, // 3: metasrv.v1.TableStats.read_limit:type_name -> metasrv.v1.LimitStats
+	5, // 4: metasrv.v1.TableStats.write_limit:type_name -> metasrv.v1.LimitStats
+	5, // [5:5] is the sub-list for method output_type
+	5, // [5:5] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_table_stats_proto_init() }
@@ -295,6 +330,7 @@ func file_metasrv_v1_table_stats_proto_init() {
 		return
 	}
 	file_metasrv_v1_header_proto_init()
+	file_metasrv_v1_table_limit_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

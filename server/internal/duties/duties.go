@@ -11,6 +11,7 @@ import (
 	"github.com/metasrv/metasrv/backup"
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/internal/heap"
+	"github.com/metasrv/metasrv/internal/tablelimit"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/scheduler/autoadmin"
@@ -93,6 +94,7 @@ func (r *LeaderLoopRunner) Run(ctx context.Context, l raftfsm.Leadership) error 
 	r.placerOnce.Do(func() { r.placer = creation.NewPlacer(r.Member.ReplicaCounter(), r.Member.Node) })
 	t := &member.Term{
 		Term:      term,
+		Limits:    tablelimit.NewDivider(),
 		Creations: creation.New(term, r.placer), Failover: failover.New(term, r.FailoverMetrics),
 		Moves: moves.New(term), Restore: restore.New(term), Locks: locks.New(term), History: history.New(term, r.Loads.Store),
 	}
@@ -118,6 +120,7 @@ func (r *LeaderLoopRunner) Run(ctx context.Context, l raftfsm.Leadership) error 
 		func(ctx context.Context) { r.Checks.WatchStalledProcedures(ctx, t) },
 		func(ctx context.Context) { r.Checks.RunRiskScans(ctx, t) },
 		func(ctx context.Context) { r.Member.Reachability().Run(ctx, r.Member, isFrontend, t.Log) },
+		func(ctx context.Context) { t.Limits.Run(ctx, term.Node, t.Log) },
 		func(ctx context.Context) { pause.Run(ctx, term) },
 		func(ctx context.Context) { retention.Run(ctx, term) },
 		func(ctx context.Context) { groups.Elect(ctx, term) },

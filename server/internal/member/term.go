@@ -6,6 +6,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/internal/health"
+	"github.com/metasrv/metasrv/internal/tablelimit"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/scheduler/capacity"
@@ -32,6 +33,7 @@ type Term struct {
 	Capacity  *capacity.Loop
 	Scheduler SchedulerLoop
 	Events    *recorder.Recorder
+	Limits    *tablelimit.Divider
 	// CachedObservation caches the node liveness snapshot of the latest region listing, for reuse
 	// by its later pages.
 	CachedObservation atomic.Pointer[observed.Cluster]

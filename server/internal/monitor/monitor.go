@@ -127,6 +127,6 @@ func (m *Monitor) HealthHandler() http.Handler { return &m.health }
 // Register registers the metrics of the member and the cluster. The member must be open.
 func (m *Monitor) Register(r prometheus.Registerer) {
 	r.MustRegister(newNodeCollector(m.member, func() bool { return AllPassed(m.Readiness()) }),
-		certificateCollector(m.Certificates), &m.health, schedulerCollector{m}, securityCollector{m})
+		certificateCollector(m.Certificates), &m.health, schedulerCollector{m}, securityCollector{m}, limitCollector{m.member})
 	m.registerMemoryMetrics(r)
 }

@@ -32,6 +32,7 @@ func (m *Monitor) Notices(now time.Time) (notices []health.Problem) {
 		if names := t.Restore.RenamedTableNames(m.member.View()); len(names) > 0 {
 			notices = append(notices, health.TablesRenamed(names))
 		}
+		notices = append(notices, limitNotices(t.Limits.Tables(now))...)
 		if r := m.risks.Load(); r != nil {
 			notices = append(notices, riskNotices(r, m.member.View(), now)...)
 		}

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
@@ -28,7 +29,8 @@ func (s *Service) GetTableStats(ctx context.Context, req *metasrvpb.GetTableStat
 	if err != nil {
 		return nil, err
 	}
-	if cluster.Tracker == nil {
+	term := s.member.Term()
+	if cluster.Tracker == nil || term == nil {
 		return nil, s.member.NotLeaderError()
 	}
 	paused := s.member.PauseReason(cluster.View)
@@ -44,7 +46,9 @@ func (s *Service) GetTableStats(ctx context.Context, req *metasrvpb.GetTableStat
 		if err != nil {
 			return nil, err
 		}
-		resp.Tables = append(resp.Tables, tableStats(cluster, record, paused))
+		stats, limits := tableStats(cluster, record, paused), term.Limits.Table(metasrv.TableID(id), time.Now())
+		stats.ReadLimit, stats.WriteLimit, stats.UnlimitedNodeIds = limits.Reads.Stats, limits.Writes.Stats, limits.UnlimitedNodes
+		resp.Tables = append(resp.Tables, stats)
 	}
 	return resp, nil
 }

@@ -177,7 +177,18 @@ func (n *nodeStream) handleHeartbeat(ctx context.Context, req *metasrvpb.Heartbe
 	defer n.member.Reachability().RecordCall(node, -1)
 	discardUnknownFields(req.GetNode())
 	discardUnknownFields(req.GetPeer())
-	return n.respond(func() (*metasrvpb.HeartbeatResponse, error) { return n.session.HandleBeat(ctx, req) })
+	return n.respond(func() (*metasrvpb.HeartbeatResponse, error) {
+		demand := req.GetDemand()
+		resp, err := n.session.HandleBeat(ctx, req)
+		if err != nil {
+			return nil, err
+		}
+		shares := n.term.Limits.Exchange(n.session.NodeID(), demand, n.term.Interval()*time.Duration(n.session.Slowdown()), time.Now())
+		if resp != nil {
+			resp.LimitShares = shares
+		}
+		return resp, nil
+	})
 }
 
 // respond calls build and sends the result, unless it is nil.

@@ -1,0 +1,19 @@
+package health
+
+import (
+	"fmt"
+
+	"github.com/metasrv/metasrv"
+)
+
+// LimitNotEnforced describes a datanode that has replicas of a limited table, but enforces no
+// limits. otherNodeCount is the number of other such datanodes.
+func LimitNotEnforced(node metasrv.NodeID, table metasrv.TableName, otherNodeCount int) Problem {
+	text := fmt.Sprintf("node %d enforces no throughput limits, so table %s can exceed its limit", node, table)
+	if otherNodeCount > 0 {
+		text += ". Limits have no effect on " + plural(uint64(otherNodeCount), "more node")
+	}
+	return notice("limit_not_enforced", "%s", text).
+		suchAs(nodeSubject(node)).
+		inspect("Upgrade the datanode. See its version", fmt.Sprintf("metactl node get %d", node))
+}
