@@ -205,6 +205,7 @@ func (s *heartbeatStream) sendHeartbeat(ctx context.Context) error {
 		Sequence:      s.sequence,
 		LeaseSequence: leased,
 		Stopping:      t.stopping.Load(),
+		Demand:        t.cfg.Units.tableLimiter().drainDemand(),
 
 		WrongAddresses: t.client.wrongAddresses.drain(2 * t.currentInterval()),
 	}
@@ -312,6 +313,7 @@ func (s *heartbeatStream) handleResponse(response *metasrvpb.HeartbeatResponse, 
 	}
 	t.mu.Unlock()
 
+	t.cfg.Units.tableLimiter().setShares(response.GetLimitShares()) // before the node begins to serve
 	if retimed {
 		select {
 		case s.intervalChanged <- struct{}{}:

@@ -25,6 +25,9 @@ type UnitCounter struct {
 	mu sync.Mutex
 	// active lists the replicas with unreported counts or a running query.
 	active []*ReplicaCounter
+
+	// limiter is nil until EnforceLimits.
+	limiter atomic.Pointer[TableLimiter]
 }
 
 // Replica returns a new counter for the given replica, which the caller should keep and reuse. If a
@@ -79,9 +82,11 @@ func (r *ReplicaCounter) Wrote(bytes int) {
 }
 
 // Read counts a served read whose rows total the given number of bytes. It charges one read
-// capacity unit per 4 KB, rounded up.
+// capacity unit per 4 KB, rounded up, also to the limit of the table.
 func (r *ReplicaCounter) Read(bytes int) {
-	r.rcus.Add(bytesToUnits(bytes, readUnitBytes))
+	units := bytesToUnits(bytes, readUnitBytes)
+	r.parent.tableLimiter().current()[metasrv.RegionID(r.key.region).Table()].reads.charge(units)
+	r.rcus.Add(units)
 	r.markActive()
 }
 

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client"
 )
 
 // These errors are returned wrapped. Test for them with errors.Is.
@@ -136,6 +137,9 @@ func Status(err error, domain string) *status.Status {
 			}
 		}
 		return with(codes.FailedPrecondition, invalidRouteReason, fields)
+	}
+	if e, ok := errors.AsType[*client.ThrottledError](err); ok {
+		return e.GRPCStatus()
 	}
 	if e, ok := errors.AsType[*metasrv.Error](err); ok {
 		return with(cmp.Or(codeOfKind[e.Kind], codes.Internal), e.Reason, nil)

@@ -136,6 +136,7 @@ type Node[R Replica] struct {
 	store   *folderStore[R]
 	agent   *Agent
 	manager *Manager
+	limiter *client.TableLimiter
 	// stopProbe is a pointer, so that the type is comparable.
 	stopProbe *func()
 }
@@ -174,7 +175,7 @@ func OpenShared[R Replica](cfg Config, shared SharedOpener, open func(ReplicaInf
 	}()
 	logger := cmp.Or(cfg.Logger, slog.Default())
 	cfg.Metasrv.Logger, cfg.Units = cmp.Or(cfg.Metasrv.Logger, logger), cmp.Or(cfg.Units, &client.UnitCounter{})
-	cfg.Logger, n = logger.With("node_id", cfg.ID), &Node[R]{stopProbe: &stopProbe}
+	cfg.Logger, n = logger.With("node_id", cfg.ID), &Node[R]{stopProbe: &stopProbe, limiter: cfg.Units.EnforceLimits()}
 	if n.client, err = client.New(cfg.Metasrv); err != nil {
 		return nil, err
 	}
@@ -247,17 +248,32 @@ func (n *Node[R]) Lookup(route *Route) (r R, err error) {
 // returns their size in bytes. It may append nothing. Calls of store for one region don't overlap.
 //
 // Write returns nil when the write may be acknowledged. After an error, the entries may still take
-// effect, so a retry must be harmless.
+// effect, so a retry must be harmless. A client.ThrottledError means that store was not called.
 func (n *Node[R]) Write(ctx context.Context, route *Route, store func(r R, epoch uint64) (bytes int, err error)) error {
+	var limiter *client.TableLimiter
+	if ctx.Value(unthrottledKey{}) == nil {
+		limiter = n.limiterFor(route)
+	}
+	region := metasrv.RegionID(route.GetRegionId())
+	if err := limiter.AdmitWrite(region, 0); err != nil {
+		return err
+	}
 	return n.manager.Write(ctx, route, func(a Append) error {
-		return n.store.write(route, func(r R) (int, error) { return store(r, a.Epoch) })
+		return n.store.write(route, func(r R) (int, error) {
+			bytes, err := store(r, a.Epoch)
+			limiter.ChargeWrite(region, bytes)
+			return bytes, err
+		})
 	})
 }
 
 // Read runs a linearizable read on the region leader. read returns the size of its result in bytes,
 // and may run beside writes. It may use the whole local log, because Read then waits for the
-// followers. Send the result only if Read returns nil.
+// followers. Send the result only if Read returns nil. It may return a client.ThrottledError.
 func (n *Node[R]) Read(ctx context.Context, route *Route, read func(r R) (bytes int, err error)) error {
+	if err := n.limiterFor(route).AdmitRead(metasrv.RegionID(route.GetRegionId())); err != nil {
+		return err
+	}
 	return n.manager.Read(ctx, route, func() error {
 		return n.store.use(route, func(s *storedReplica[R]) error {
 			bytes, err := read(s.replica)

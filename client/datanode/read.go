@@ -80,7 +80,7 @@ func (l *leadership) confirm(ctx context.Context) error {
 }
 
 // LookupInSync is like Lookup for a read that may be stale. It refuses a replica that is not in
-// sync as far as it knows, or has not caught up since the start.
+// sync as far as it knows, or has not caught up since the start. The table's read limit applies.
 func (n *Node[R]) LookupInSync(route *Route) (r R, err error) {
 	s, err := n.manager.Lookup(route)
 	if err != nil {
@@ -89,6 +89,9 @@ func (n *Node[R]) LookupInSync(route *Route) (r R, err error) {
 	inSync := replicaIn(s.Config, uint64(s.ID)).GetInSync() && n.manager.region(s.Region).verified.Load()
 	if !inSync || s.isSealed() || s.Epoch < route.GetLeaderEpoch() {
 		return r, s.invalidRoute("the replica on this datanode may lack writes")
+	}
+	if err := n.limiter.AdmitRead(s.Region); err != nil {
+		return r, err
 	}
 	return n.Lookup(route)
 }

@@ -105,7 +105,7 @@ func (m *Manager) StartHash(ctx context.Context, region metasrv.RegionID) (uint6
 		return 0, errors.ErrUnsupported
 	}
 	s := m.state(region)
-	return m.cfg.Store.(HashStore).StartHash(ctx, &Route{RegionId: uint64(region), ReplicaId: uint64(s.ID), LeaderEpoch: s.Epoch})
+	return m.cfg.Store.(HashStore).StartHash(Unthrottled(ctx), &Route{RegionId: uint64(region), ReplicaId: uint64(s.ID), LeaderEpoch: s.Epoch})
 }
 
 func (l *leadership) followerStates() (list []*metasrvpb.ReplicaState) {

@@ -106,6 +106,9 @@ type Sender func(ctx context.Context, to *metasrvpb.Peer, route *datanode.Route)
 //
 // A failed attempt may have taken effect, so the request must be safe to repeat. To end the
 // retries, send returns an error such as metasrv.ErrInvalidArgument or a gRPC NOT_FOUND.
+//
+// At the table's limit, Do returns a client.ThrottledError, and the request has had no effect. If
+// an earlier attempt of a write may have taken effect, Do waits for the limit and retries.
 func (f *Frontend) Do(ctx context.Context, table metasrv.TableName, key []partition.Value, send Sender) error {
 	return f.DoWithSchema(ctx, table, key, func(ctx context.Context, to *metasrvpb.Peer, route *datanode.Route, _ *metasrvpb.TableSchema) error {
 		route.SchemaVersion = 0
@@ -166,6 +169,7 @@ func (f *Frontend) do(ctx context.Context, table metasrv.TableName, find func(*c
 	request := f.NewRequest()
 	request.state.isRead = ctx.Value(readKey{}) != nil
 	defer request.End()
+	mayBeStored := false
 	return retry(ctx, func(ctx context.Context) (<-chan struct{}, error) {
 		route, err := f.routes.Get(ctx, table)
 		if err != nil {
@@ -182,9 +186,19 @@ func (f *Frontend) do(ctx context.Context, table metasrv.TableName, find func(*c
 				return request.Attempt(region.ID, region.Leader, func() error { return send(ctx, to, r, route.Schema) })
 			})
 		}
+		if throttled, ok := client.AsThrottled(err); ok {
+			if !mayBeStored {
+				return nil, throttled
+			}
+			if !throttled.Wait(ctx) {
+				<-ctx.Done() // the attempt ends before the limit allows a retry
+			}
+			return nil, metasrv.ErrOutcomeUnknown.With("an attempt has failed, and then %v", throttled)
+		}
 		if !isTransient(err) {
 			return nil, err
 		}
+		mayBeStored = mayBeStored || region.HasLeader() && !request.state.isRead
 		defer f.refresh(table)
 		return f.routes.Changed(route), err
 	})

@@ -92,6 +92,9 @@ func (r *race[T]) handle(ctx context.Context, e event[T]) (won bool) {
 	case e.result == nil:
 		e.cancel()
 		r.errs = append(r.errs, e.err)
+		if _, throttled := client.AsThrottled(e.err); throttled {
+			r.queue = nil // the limit is for the whole table
+		}
 		r.askNext(ctx)
 	default:
 		for _, loser := range slices.Concat(r.opening, r.running) {

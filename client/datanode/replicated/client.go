@@ -83,7 +83,7 @@ func (c *Client) ChangeTable(ctx context.Context, table string, changes ...*meta
 }
 
 // Write returns the result of StateMachine.Apply in the region of key. It retries for at most 30 s.
-// After an error other than ErrRefused, the write may still take effect.
+// After an error other than ErrRefused and client.ErrThrottled, the write may still take effect.
 func (c *Client) Write(ctx context.Context, table, key string, value []byte) (result []byte, err error) {
 	return c.WriteWithSchema(ctx, table, key, fixed(value))
 }
@@ -145,7 +145,7 @@ func (c *Client) ReadFromFollower(ctx context.Context, table, key string, query 
 			value = resp.GetValue()
 			return err
 		}))
-	if err == nil || errors.Is(err, ErrRefused) {
+	if err == nil || errors.Is(err, ErrRefused) || errors.Is(err, client.ErrThrottled) {
 		return value, err
 	}
 	return c.Read(ctx, table, key, query)
@@ -170,6 +170,9 @@ func (c *Client) sender(encode Encoder, call nodeCall) frontend.SchemaSender {
 		}
 		if err == nil {
 			return nil
+		}
+		if throttled, ok := client.AsThrottled(err); ok {
+			return throttled
 		}
 		for _, known := range []*metasrv.Error{ErrRefused, ErrResultLost, metasrv.ErrNodeLacksAbility} {
 			if client.Reason(err) == known.Reason {

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/frontend"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
@@ -29,6 +30,9 @@ const (
 //
 // Scan reads page by page, and goes on through failovers and splits. It returns each key once, and
 // sees all writes that were acknowledged before it began. It may see later ones.
+//
+// At the table's read limit, Scan waits between pages. It returns a client.ThrottledError only if
+// ctx ends too soon for that.
 func (c *Client) Scan(ctx context.Context, table, start, end string) iter.Seq2[Row, error] {
 	return func(yield func(Row, error) bool) {
 		s := &tableScan{c: c, table: frontend.TableName(table), start: start, end: end, yield: yield}
@@ -143,5 +147,10 @@ func (s *tableScan) fetch(ctx context.Context, c *regionCursor) error {
 		c.rows, c.more = rowsOf(page.GetRows()), page.GetMore()
 		return err
 	}
-	return s.c.frontend.DoInRegion(ctx, s.table, c.region, s.c.sender(fixed(nil), read))
+	for {
+		err := s.c.frontend.DoInRegion(ctx, s.table, c.region, s.c.sender(fixed(nil), read))
+		if throttled, ok := client.AsThrottled(err); !ok || !throttled.Wait(ctx) {
+			return err
+		}
+	}
 }

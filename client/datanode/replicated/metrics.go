@@ -13,6 +13,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/metasrv/metasrv/client"
 )
 
 const metricPrefix = "metasrv_datanode_"
@@ -28,7 +30,7 @@ type metrics struct {
 	damagedReplicas, damagedFiles         prometheus.Counter
 }
 
-type requestMetrics struct{ ok, refused, failed prometheus.Observer }
+type requestMetrics struct{ ok, refused, throttled, failed prometheus.Observer }
 
 func newMetrics() *metrics {
 	registry := prometheus.NewRegistry()
@@ -40,7 +42,8 @@ func newMetrics() *metrics {
 		Name: metricPrefix + "request_duration_seconds", Help: "Time for the requests of frontends.", Buckets: buckets,
 	}, []string{"kind", "result"})
 	requests := func(kind string) requestMetrics {
-		return requestMetrics{durations.WithLabelValues(kind, "ok"), durations.WithLabelValues(kind, "refused"), durations.WithLabelValues(kind, "failed")}
+		with := func(result string) prometheus.Observer { return durations.WithLabelValues(kind, result) }
+		return requestMetrics{with("ok"), with("refused"), with("throttled"), with("failed")}
 	}
 	return &metrics{
 		registry: registry,
@@ -60,9 +63,12 @@ func newMetrics() *metrics {
 
 func (m *requestMetrics) observe(began time.Time, err error) {
 	observer := m.ok
-	if errors.Is(err, ErrRefused) {
+	switch {
+	case errors.Is(err, ErrRefused):
 		observer = m.refused
-	} else if err != nil {
+	case errors.Is(err, client.ErrThrottled):
+		observer = m.throttled
+	case err != nil:
 		observer = m.failed
 	}
 	observer.Observe(time.Since(began).Seconds())

@@ -92,6 +92,10 @@ func (s *service) write(ctx context.Context, request *datanodepb.WriteRequest) (
 	}
 	r, err := s.node.Lookup(request.GetRoute())
 	if err == nil {
+		size := sharedlog.EntrySize(&datanodepb.Entry{Key: request.GetKey(), Value: request.GetValue(), WriteId: request.GetWriteId()})
+		err = s.node.AdmitWrite(request.GetRoute(), size)
+	}
+	if err == nil {
 		err = r.awaitApplied(ctx, &queuedWrite{request, make(chan error, 1)})
 	}
 	if err == nil {
@@ -172,7 +176,7 @@ func refuseLate(group []*queuedWrite, now time.Time) []*queuedWrite {
 
 // appendAsLeader calls store in a write of the Node, and then applies the log up to end.
 func (r *replica) appendAsLeader(ctx context.Context, route *datanode.Route, store func(epoch uint64) error) (end datanode.Position, err error) {
-	err = r.s.node.Write(ctx, route, func(current *replica, epoch uint64) (int, error) {
+	err = r.s.node.Write(datanode.Unthrottled(ctx), route, func(current *replica, epoch uint64) (int, error) {
 		if current != r {
 			return 0, errClosed
 		}

@@ -1,0 +1,33 @@
+package datanode
+
+import (
+	"context"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client"
+)
+
+type unthrottledKey struct{}
+
+// Unthrottled marks the context of a Node.Write that the limit of its table neither refuses nor
+// counts. Use it for the engine's own writes, and for writes that Node.AdmitWrite has admitted.
+func Unthrottled(ctx context.Context) context.Context {
+	return context.WithValue(ctx, unthrottledKey{}, true)
+}
+
+// AdmitWrite charges a write to the limit of its table, or returns a client.ThrottledError. It is
+// for engines that run several requests as one Write, with an Unthrottled context.
+func (n *Node[R]) AdmitWrite(route *Route, bytes int) error {
+	return n.limiterFor(route).AdmitWrite(metasrv.RegionID(route.GetRegionId()), bytes)
+}
+
+// limiterFor returns nil for an outdated route. Such a request fails anyway, and its sender must
+// learn that from the error.
+func (n *Node[R]) limiterFor(route *Route) *client.TableLimiter {
+	s := n.manager.state(metasrv.RegionID(route.GetRegionId()))
+	epoch := route.GetLeaderEpoch()
+	if uint64(s.ID) != route.GetReplicaId() || epoch < s.Epoch || epoch == s.Epoch && (!s.Leads() || s.isSealed()) {
+		return nil
+	}
+	return n.limiter
+}
