@@ -481,7 +481,11 @@ linters:
         console:
           list-mode: lax
           files: ["${config-path}/console/**"]
-          allow: [github.com/metasrv/metasrv/internal/shell, github.com/metasrv/metasrv/proto/metasrv/v1, github.com/metasrv/metasrv/router/partition]
+          allow:
+            - github.com/metasrv/metasrv/catalog/schema
+            - github.com/metasrv/metasrv/internal/shell
+            - github.com/metasrv/metasrv/proto/metasrv/v1
+            - github.com/metasrv/metasrv/router/partition
           deny:
             - pkg: github.com/metasrv/metasrv/
               desc: the console uses only the public API

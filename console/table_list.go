@@ -85,3 +85,9 @@ func (s tableStats) Health() tableHealth {
 
 // HasSize reports whether a datanode has reported any region of the table.
 func (s tableStats) HasSize() bool { return s.GetUnreportedRegions() < s.GetRegions() }
+
+// IsThrottled reports whether a limit of the table has caused refusals in the last seconds.
+func (s tableStats) IsThrottled() bool {
+	const minUnitsPerSecond = 0.1
+	return s.GetReadLimit().GetRefused()+s.GetWriteLimit().GetRefused() >= minUnitsPerSecond
+}

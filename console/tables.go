@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog/schema"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router/partition"
 )
@@ -62,6 +63,8 @@ type tablePage struct {
 	Top         ranking
 	Heat        heatPanel
 	Timeline    *timeline
+	// Limits is set only for a table with limits.
+	Limits *statsPanel
 }
 
 func parseTableName(text string) (*metasrvpb.TableName, error) {
@@ -88,6 +91,10 @@ func showTable(p *page) error {
 		return showDropped(p, name, err)
 	}
 	t.Table, t.Note = table{found.Data.GetTable()}, found.Note
+	if schema.HasLimit(t.Table.GetSchema()) {
+		t.Limits = new(fetchStats(p, []table{t.Table}))
+		p.reads.Wait()
+	}
 	t.Columns, t.ColumnPager = paginate(p, "column", t.Table.GetSchema().GetColumns(), 25)
 	regions := regionsOf(t.List.Data)
 	slices.SortFunc(regions, func(a, b region) int { return cmp.Compare(a.GetPartitionNumber(), b.GetPartitionNumber()) })

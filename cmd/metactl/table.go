@@ -155,6 +155,7 @@ func (a *app) getTable(ctx context.Context, c *client.Client, name metasrv.Table
 		if n := resp.GetMinInSyncReplicas(); n > 0 {
 			g.Row("Writes need", output.Plural(uint64(n), "in-sync replica"))
 		}
+		addLimitRows(ctx, c, g, t)
 		g.Row("Schema version", output.Number(t.GetSchemaVersion()))
 		g.Flush()
 		if len(t.GetSchema().GetColumns()) == 0 {

@@ -55,7 +55,8 @@ func (a *app) tableAlterCommand() *cobra.Command {
 	}
 	cmd.Long = "Changes a table while clients read and write it. The flags can be repeated. They apply in their order, all or none.\n" +
 		"Columns of the primary key, the time index and the partition rule can't be dropped or renamed.\n" +
-		"The option ttl, such as 12h, 30d or forever, makes the datanodes delete older rows."
+		"The option ttl, such as 12h, 30d or forever, makes the datanodes delete older rows.\n" +
+		"The options max_rcu_per_second and max_wcu_per_second limit the reads and the writes of the table, in capacity units."
 	cmd.Example = "  metactl table alter cpu --add-column idle=float64 --rename-column usr=user\n  metactl table alter cpu --set ttl=30d"
 	addChangeFlags(cmd, req)
 	cmd.Flags().Uint64Var(&req.ExpectedSchemaVersion, "if-version", 0, "`NUMBER` change the table only if it has this schema version")

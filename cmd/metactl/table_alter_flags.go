@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -79,10 +80,16 @@ func parseKeyColumn(text string) (*metasrvpb.TableChange, error) {
 	return schema.EnsureKeyColumn(name), nil
 }
 
+// limitSpellings matches the names of limits, also with usual mistakes. Group 1 is the unit.
+var limitSpellings = regexp.MustCompile(`^max[-_]([rw]cu)s?[-_]per[-_]sec(?:ond)?$`)
+
 // parseTableOption refuses keys that look like a setting of metasrv, but would have no effect.
 func parseTableOption(key, value string) (*metasrvpb.TableChange, error) {
 	if isMinInSyncKey(key) {
 		return parseMinInSyncChange(value)
+	}
+	if m := limitSpellings.FindStringSubmatch(strings.ToLower(strings.TrimSpace(key))); m != nil && !schema.IsLimit(key) {
+		return nil, usagef("option %q would have no effect. Write --set %s", key, shell.Quote("max_"+m[1]+"_per_second="+value))
 	}
 	switch known := strings.ToLower(strings.TrimSpace(key)); known {
 	case "replicas":
