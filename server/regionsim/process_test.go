@@ -33,6 +33,8 @@ type process struct {
 	work    sync.WaitGroup
 	manager *kit.Manager
 	crashed sync.Once
+	// limiter is nil in earlier releases.
+	limiter *client.TableLimiter
 	// announcesFullDisk is false in earlier releases, and without region leases.
 	announcesFullDisk bool
 	// opens has the time at which each replica will be open, by region.
@@ -94,6 +96,8 @@ func (p *process) connect() {
 		cfg.Describe, cfg.SampleKeys, cfg.StorageIncarnation = p.manager.Describe, p.manager.SampleKeys, p.storedIncarnation
 		cfg.NodeInfo.Abilities, cfg.OnInstructionQueued = p.manager.Abilities(), p.handleQueuedInstruction
 		cfg.StartHash = p.manager.StartHash
+		cfg.Units = &client.UnitCounter{}
+		p.limiter = cfg.Units.EnforceLimits()
 	}
 	if p.n.expiresRows {
 		cfg.NodeInfo.Abilities = append(cfg.NodeInfo.Abilities, metasrvpb.Ability_ABILITY_TTL)
