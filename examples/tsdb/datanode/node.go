@@ -202,7 +202,7 @@ func Run(ctx context.Context, c Config) (err error) {
 	n.agent = kit.NewAgent(cl, s.Folder(), n.agentConfig(ctx))
 	n.service, err = NewService(ServiceConfig{
 		Node: c.NodeID, Store: s, Registration: n.agent.Heartbeats, Keeper: n.keeper, Logger: c.Logger, Journal: c.Journal, Security: own,
-		Network: c.Network, Client: cl, CopyLimiter: n.agent.Heartbeats.CopyLimiter(),
+		Network: c.Network, Client: cl, CopyLimiter: n.agent.Heartbeats.CopyLimiter(), TableLimiter: n.units.EnforceLimits(),
 	})
 	if err != nil {
 		return err

@@ -108,6 +108,9 @@ func (s *Service) Query(request *tsdbpb.QueryRequest, stream grpc.ServerStreamin
 	if err := s.manager.CheckSchema(stream.Context(), kitRoute(request.GetRoute())); err != nil {
 		return toStatus(err)
 	}
+	if err := s.tableLimiter.AdmitRead(r.Region()); err != nil {
+		return toStatus(err)
+	}
 	s.awaitColumns(stream.Context(), r, request.GetRoute(), batch.QueriedColumns(request))
 	var header metadata.MD
 	if verified {

@@ -60,6 +60,7 @@ type Service struct {
 	keeper       *client.RegionKeeper
 	journal      *journal
 	manager      *kit.Manager
+	tableLimiter *client.TableLimiter
 	// expiryError is the value of NodeStat.expiry_error, or nil.
 	expiryError atomic.Pointer[string]
 	// startLoops makes Open repeatable.
@@ -103,6 +104,8 @@ type ServiceConfig struct {
 	Network Network
 	// CopyLimiter rate-limits the initial data transfer to learners. The default is no limit.
 	CopyLimiter *client.CopyLimiter
+	// TableLimiter enforces the limits of tables. The default is no limit.
+	TableLimiter *client.TableLimiter
 	// Client, if not nil, is used to notify metasrv when the wrong node answers at a datanode's
 	// address.
 	Client *client.Client
@@ -117,7 +120,7 @@ func NewService(c ServiceConfig) (*Service, error) {
 	ctx, stop := context.WithCancel(context.Background())
 	s := &Service{
 		node: c.Node, store: c.Store, logger: c.Logger, registration: c.Registration, keeper: c.Keeper, journal: j, security: c.Security,
-		ctx: ctx, stop: stop, copySlots: make(chan struct{}, maxConcurrentCopies), copyTimeout: defaultCopyTimeout,
+		ctx: ctx, stop: stop, copySlots: make(chan struct{}, maxConcurrentCopies), copyTimeout: defaultCopyTimeout, tableLimiter: c.TableLimiter,
 		learnerCopySlots: make(chan struct{}, maxConcurrentCopies), limiter: c.CopyLimiter, regions: map[*store.Replica]*region{},
 	}
 	s.peers = s.newPeerPool(c)

@@ -67,6 +67,9 @@ func (g *region) enqueue(p *pendingWrite) error {
 	if g.queuedBytes > g.sizer.queueLimit() {
 		return errOverloaded(g.replica.Region())
 	}
+	if err := g.service.tableLimiter.AdmitWrite(g.replica.Region(), p.size); err != nil {
+		return err
+	}
 	if !g.running {
 		if !g.service.spawn(g.drainWriteQueue) {
 			return status.Error(codes.Unavailable, "the datanode is stopping")

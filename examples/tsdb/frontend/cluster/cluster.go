@@ -75,6 +75,8 @@ type Cluster struct {
 	admission admissionController
 	memory    memoryBudget
 	schemas   schemaCache
+	// readGate and writeGate refuse statements for tables that are at their limits.
+	readGate, writeGate throttleGate
 	// canonicalNames caches the results of case-insensitive table name lookups.
 	canonicalNames canonicalNameCache
 	refreshes      routeRefreshTimes

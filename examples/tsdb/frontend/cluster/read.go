@@ -1,8 +1,10 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -45,6 +47,13 @@ func (s *regionRead) run(ctx context.Context, route *client.TableRoute, task cli
 	for attempt := 1; ; attempt++ {
 		failed := s.readAnyReplica(ctx, route, task)
 		unserved, ok := errors.AsType[*query.UnservedError](failed)
+		if throttled, is := errors.AsType[*client.ThrottledError](failed); ok && is {
+			if !s.c.readGate.wait(begin, s.table.Name, throttled) {
+				return cmp.Or(ctx.Err(), fmt.Errorf("%s: %w", s.table.Name, throttled))
+			}
+			attempt--
+			continue
+		}
 		if !ok || ctx.Err() != nil || attempt > 1 && !slices.ContainsFunc(unserved.Errors, isRetryableRead) {
 			return failed
 		}

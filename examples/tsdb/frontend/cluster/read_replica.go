@@ -76,6 +76,9 @@ func (r *replicaRead) annotate(err error) error {
 	if err == nil || errors.Is(err, io.EOF) {
 		return err
 	}
+	if throttled, ok := client.AsThrottled(err); ok {
+		return throttled
+	}
 	r.kit.RecordError(r.region.ID, r.replica, err)
 	return fmt.Errorf("read of region %s on node %s at %s: %w", r.region.ID, r.replica.NodeID, r.replica.Addr, err)
 }

@@ -20,6 +20,9 @@ func (c *Cluster) Reduce(ctx context.Context, t *Table, conditions []Condition, 
 	if err != nil {
 		return nil, err
 	}
+	if err := c.readGate.check(t.Name); err != nil {
+		return nil, err
+	}
 	regions, err := c.regionsToRead(ctx, t, conditions)
 	if err != nil {
 		return nil, err

@@ -19,6 +19,9 @@ import (
 // Rows are unordered. If a region fails mid-stream, the whole scan fails, so a result is never
 // silently partial.
 func (c *Cluster) Scan(ctx context.Context, t *Table, q Query) (RowIter, error) {
+	if err := c.readGate.check(t.Name); err != nil {
+		return nil, err
+	}
 	regions, err := c.regionsToRead(ctx, t, q.Conditions)
 	if err != nil {
 		return nil, err

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,10 +39,16 @@ const (
 //
 // Rows are sent in chunks, and Config.Timeout applies to each chunk. So a large write may take
 // longer. If a region gets too many writes, Write returns OverloadedError and stores nothing.
+//
+// At the limit of a table, Write returns a client.ThrottledError and stores nothing. Once some rows
+// are stored, the others wait for the limit. If they time out, the error is also ErrPartlyStored.
 func (c *Cluster) Write(ctx context.Context, inserts ...Insert) error {
 	ws := make([]*tableWrite, len(inserts))
 	unsplit := make([]client.Insert, len(inserts))
 	for i, in := range inserts {
+		if err := c.writeGate.check(in.Table.Name); err != nil {
+			return err
+		}
 		ws[i] = newTableWrite(c, in)
 		unsplit[i] = ws[i].allRoutingKeys()
 	}
@@ -57,13 +64,37 @@ func (c *Cluster) Write(ctx context.Context, inserts ...Insert) error {
 	if err != nil {
 		return err
 	}
+	refusals := make([]error, len(groups))
+	err = inParallel(ctx, len(groups), func(ctx context.Context, i int) error {
+		defer tickets[i].release()
+		w := *ws[groups[i].Insert]
+		w.mayBeRefused = true
+		err := w.writeRegion(ctx, &groups[i], tickets[i])
+		if StoredNothing(err) {
+			refusals[i] = err
+			return nil
+		}
+		return err
+	})
+	if refusal := cmp.Or(refusals...); err != nil || refusal == nil || !slices.Contains(refusals, nil) {
+		return cmp.Or(err, refusal)
+	}
+	return inParallel(ctx, len(groups), func(ctx context.Context, i int) error {
+		if refusals[i] == nil {
+			return nil
+		}
+		w, ticket := *ws[groups[i].Insert], c.admission.forceAdmit(demands[i])
+		defer ticket.release()
+		return w.writeRegion(ctx, &groups[i], ticket)
+	})
+}
+
+// inParallel calls write with the numbers below n. The first error cancels the other calls.
+func inParallel(ctx context.Context, n int, write func(ctx context.Context, i int) error) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(writeConcurrency)
-	for i := range groups {
-		g.Go(func() error {
-			defer tickets[i].release()
-			return ws[groups[i].Insert].writeRegion(ctx, &groups[i], tickets[i])
-		})
+	for i := range n {
+		g.Go(func() error { return write(ctx, i) })
 	}
 	return g.Wait()
 }
@@ -82,6 +113,8 @@ type tableWrite struct {
 	earlierIDs [][]byte
 	// mayBeStored means that one of these requests may have been stored.
 	mayBeStored bool
+	// mayBeRefused means that the next request fails at the table's limit. Otherwise it waits.
+	mayBeRefused bool
 }
 
 func newTableWrite(c *Cluster, in Insert) *tableWrite {
@@ -174,7 +207,12 @@ func (w *tableWrite) writeChunk(ctx context.Context, g *client.WriteGroup, p *ad
 		if err != nil {
 			return err
 		}
-		err = request.Attempt(g.Region.ID, g.Endpoint, func() error { return w.send(ctx, g, fitted, id) })
+		err = w.withinLimit(ctx, func() error {
+			return request.Attempt(g.Region.ID, g.Endpoint, func() error { return w.send(ctx, g, fitted, id) })
+		})
+		if errors.Is(err, client.ErrThrottled) {
+			return err
+		}
 		if err == nil {
 			stored = w.sizeForRegion(g).bytes
 			return nil

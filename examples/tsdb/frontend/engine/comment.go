@@ -31,6 +31,9 @@ func checkOptionSpelling(comment string) error {
 	if len(ttlOptionPattern.FindAllString(comment, 2)) > 1 || dividedTTLPattern.MatchString(comment) {
 		return sqlError(mysql.ERWrongArguments, "HY000", "COMMENT: the time to live is ambiguous: write it once and without spaces, as in ttl=1d12h")
 	}
+	if groupedLimitPattern.MatchString(comment) {
+		return sqlError(mysql.ERWrongArguments, "HY000", "COMMENT: write a limit without separators, as in max_wcu_per_second=1000")
+	}
 	for _, m := range commentOptionPattern.FindAllStringSubmatch(comment, -1) {
 		written, key := m[1], strings.ToLower(strings.NewReplacer("_", "", "-", "").Replace(m[2]))
 		for _, option := range []struct {
@@ -42,6 +45,7 @@ func checkOptionSpelling(comment string) error {
 			{"timeindex", "time_index=column", timeIndexOptionPattern},
 			{"mergemode", "merge_mode=last_row or merge_mode=last_non_null", mergeOptionPattern},
 			{tableschema.OptionTTL, "ttl=7d", ttlOptionPattern},
+			{"maxrcupersecond", "max_rcu_per_second=N or max_wcu_per_second=N, where N is at least 1, or unlimited", validLimitPattern},
 		} {
 			if editDistance(key, option.key) <= min(maxTypoEditDistance, len(option.key)/4) && !option.valid.MatchString(written) {
 				return sqlError(mysql.ERWrongArguments, "HY000", "COMMENT: %q is no option: write %s", written, option.form)

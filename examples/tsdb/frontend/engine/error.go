@@ -8,6 +8,7 @@ import (
 	"github.com/dolthub/vitess/go/mysql"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 )
 
@@ -56,6 +57,9 @@ func toMySQLError(err error) error {
 		// "nothing was stored, retry". MySQL's overload codes make no such promise.
 		return sqlError(mysql.ERLockWaitTimeout, "HY000", "%s", err)
 	}
+	if errors.Is(err, client.ErrThrottled) && !errors.Is(err, cluster.ErrPartlyStored) {
+		return sqlError(mysql.ERUserLimitReached, "42000", "%s", err)
+	}
 	e, ok := errors.AsType[*metasrv.Error](err)
 	switch {
 	case ok:
@@ -96,6 +100,8 @@ func toMySQLError(err error) error {
 // messages.
 func sqlTermForField(field string) string {
 	switch {
+	case strings.HasPrefix(field, "schema.options["):
+		return strings.Trim(strings.TrimPrefix(field, "schema.options"), "[]")
 	case strings.HasSuffix(field, ".partitions"):
 		return "PARTITIONS"
 	case strings.HasPrefix(field, "partition_rule.expression"):

@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"errors"
 	"fmt"
 
 	"github.com/dolthub/go-mysql-server/sql"
@@ -61,7 +60,7 @@ func (in *inserter) StatementComplete(ctx *sql.Context) error {
 		return nil
 	}
 	err := in.table.store.Write(ctx, cluster.Insert{Table: in.table.t, Rows: in.rows})
-	if _, nothingStored := errors.AsType[*cluster.OverloadedError](err); !nothingStored {
+	if !cluster.StoredNothing(err) {
 		markSessionWritten(ctx)
 	}
 	return toMySQLError(err)

@@ -20,8 +20,9 @@ var (
 // dividedTTLPattern matches a time to live such as "1d 12h", whose second part would be ignored.
 var dividedTTLPattern = regexp.MustCompile(`(?:^|[\s,;])ttl=\w+ +(?:\d+[smhdwy])+(?:$|[,;]| +\d)`)
 
-// setChangeableOptions copies the options ttl and merge_mode from comment into a new schema.
+// setChangeableOptions copies the limits, ttl and merge_mode from comment into a new schema.
 func setChangeableOptions(s *metasrvpb.TableSchema, comment string) error {
+	setLimits(s, comment)
 	if m := mergeOptionPattern.FindStringSubmatch(comment); m != nil {
 		cluster.SetMergeMode(s, m[1])
 	}
@@ -52,7 +53,7 @@ func commentChanges(t *cluster.Table, comment string) ([]*metasrvpb.TableChange,
 	if m := ttlOptionPattern.FindStringSubmatch(comment); m != nil {
 		changes = append(changes, tableschema.SetOption(tableschema.OptionTTL, m[1]))
 	}
-	return changes, checkOptionSpelling(comment)
+	return append(changes, limitChanges(comment)...), checkOptionSpelling(comment)
 }
 
 // currentComment returns the comment of t with the options that are in effect, so that a dump
@@ -70,6 +71,7 @@ func currentComment(t *cluster.Table) string {
 		mode = cluster.MergeLastNonNull
 	}
 	comment = withOption(comment, ttlOptionPattern, tableschema.OptionTTL, ttl, expires)
+	comment = withLimits(comment, t.Schema.GetOptions())
 	return withOption(comment, mergeOptionPattern, cluster.OptionMergeMode, mode, t.MergesPoints())
 }
 

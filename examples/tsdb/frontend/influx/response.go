@@ -36,6 +36,8 @@ func errorBodyV2(status int, err error) any {
 		code = "method not allowed"
 	case http.StatusRequestEntityTooLarge:
 		code = "request too large"
+	case http.StatusTooManyRequests:
+		code = "too many requests"
 	case http.StatusServiceUnavailable:
 		code = "unavailable"
 	}

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client"
 
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/spans"
@@ -37,11 +38,15 @@ func Errorf(status int, format string, args ...any) error {
 // ErrorWriter writes an error response in the format of a protocol.
 type ErrorWriter func(w http.ResponseWriter, status int, err error)
 
-// Fail responds with err. Unless err is a RequestError, the status is 500 or 503.
+// Fail responds with err. Unless err is a RequestError, the status is 429, 500 or 503.
 func (rc *Receiver) Fail(w http.ResponseWriter, r *http.Request, err error, respond ErrorWriter) {
 	code := http.StatusInternalServerError
 	if e, ok := errors.AsType[*RequestError](err); ok {
 		code = e.Status
+	}
+	if throttled, ok := errors.AsType[*client.ThrottledError](err); ok {
+		code = http.StatusTooManyRequests
+		w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(throttled.RetryAfter.Seconds()))))
 	}
 	if code == http.StatusInternalServerError && isTemporary(err) {
 		code = http.StatusServiceUnavailable
