@@ -501,10 +501,18 @@ bench-etcd: bench-tools ## Compare with etcd (DURATION=60s ROUNDS=2 CLIENTS=1,64
 .PHONY: bench-kit
 bench-kit: DURATION = 10s
 bench-kit: ROUNDS = 3
-bench-kit: bench-tools pebble ## Compare examples/pebble with etcd (DURATION=10s ROUNDS=3 CLIENTS=1,64,256 ONLY=put,regions,cost,large,wide)
+bench-kit: bench-tools pebble ## Compare examples/pebble with etcd (DURATION=10s ROUNDS=3 CLIENTS=1,64,256 ONLY=put,regions,cost,large,wide,limits)
 	$(GO) build -o $(BIN)/ ./examples/kv
 	$(BIN)/bench kit -metasrv $(BIN)/metasrv -etcd $(BIN)/etcd -program $(BIN)/pebble -kv $(BIN)/kv \
 	  -duration $(DURATION) -rounds $(ROUNDS) -clients $(CLIENTS) -only '$(ONLY)' $(KIT_FLAGS)
+
+.PHONY: table-limits
+table-limits: DURATION = 10s
+table-limits: ROUNDS = 3
+table-limits: pebble ## Check on an idle machine that a table gets its limit, and spares its neighbour (DURATION=10s ROUNDS=3)
+	$(GO) build -o $(BIN)/ ./cmd/metasrv
+	cd bench && $(GO) build -o $(BIN)/ .
+	$(BIN)/bench kit -metasrv $(BIN)/metasrv -program $(BIN)/pebble -duration $(DURATION) -rounds $(ROUNDS) -only limits
 
 .PHONY: bench-quick
 bench-quick: bench-tools ## Show in a minute or two that the comparison works; its results mean nothing

@@ -34,7 +34,7 @@ func runKitComparison(ctx context.Context, args []string, out io.Writer) error {
 	f.StringVar(&c.etcd, "etcd", "etcd", "the server to compare with")
 	f.StringVar(&c.program, "program", "pebble", "the datanode, with the command line of examples/kv")
 	f.StringVar(&c.kv, "kv", "kv", "a second datanode for the measurement cost; empty: none")
-	f.StringVar(&c.only, "only", "", "measurements, separated by commas: put, regions, cost, large, wide; empty: all")
+	f.StringVar(&c.only, "only", "", "measurements, separated by commas: put, regions, cost, large, wide, limits; empty: all")
 	f.DurationVar(&c.duration, "duration", 10*time.Second, "time of a measurement")
 	f.DurationVar(&c.warmup, "warmup", 2*time.Second, "load before it")
 	f.IntVar(&c.rounds, "rounds", 3, "how often each store is measured, in turn")
@@ -53,6 +53,7 @@ func runKitComparison(ctx context.Context, args []string, out io.Writer) error {
 	}
 	return c.run(ctx, []measurement{
 		{"put", c.compareWithEtcd}, {"regions", c.compareRegions}, {"cost", c.measureCost}, {"large", c.measureLargeRegion}, {"wide", c.measureWideTable},
+		{"limits", c.measureLimits},
 	})
 }
 
