@@ -15,5 +15,5 @@ func LimitNotEnforced(node metasrv.NodeID, table metasrv.TableName, otherNodeCou
 	}
 	return notice("limit_not_enforced", "%s", text).
 		suchAs(nodeSubject(node)).
-		inspect("Upgrade the datanode. See its version", fmt.Sprintf("metactl node get %d", node))
+		drain("Upgrade the datanode, or move its replicas away", node)
 }
