@@ -52,7 +52,7 @@ func (l *Loop) Plan(
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := catalog.CheckLimits(view, req.GetSchema().GetOptions(), nil); err != nil {
+	if err := checkLimits(view, req.GetSchema().GetOptions(), nil); err != nil {
 		return nil, nil, err
 	}
 	perReplica := reserved.PerRegion(len(regions))

@@ -11,7 +11,9 @@ import (
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/catalog/schema"
 	"github.com/metasrv/metasrv/client/clienttest"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
 // writeLimit is the limit of the tables of this file, in WCU/s.
@@ -164,6 +166,8 @@ func TestLimitNeedsUpgradedMembers(t *testing.T) {
 	s := &schedule{latency: time.Millisecond, timeouts: noRepairs, version: catalog.LimitsMinVersion - 1}
 	problems := problemsOf(t, s, 1, func(_ *testing.T, c *scenario) {
 		c.table("t", 1, 1)
+		old := &storagepb.PublishMember{Member: &storagepb.MemberRecord{Id: "old", CommandVersion: s.version}}
+		must(c.quorum.node().Propose(c.ctx, state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_PUBLISH_MEMBER, Payload: old}))(c)
 		c.wantAlterRefused("t", schema.SetOption(schema.OptionMaxWCUs, "5"), metasrv.ErrClusterVersion, "upgrade all members")
 	})
 	if len(problems) > 0 {
