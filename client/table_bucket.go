@@ -67,8 +67,11 @@ func (b *tableBucket) admit(units uint64) error {
 	if units == 0 {
 		b.unsized++
 	}
-	// The debt counts as demand, so a small share may soon grow to the table's limit.
-	seconds := min(debt/float64(b.tokens.Limit()), shareDelay.Seconds()+debt/float64(b.tableLimit))
+	seconds := debt / float64(b.tokens.Limit())
+	if seconds > shareDelay.Seconds() {
+		// The debt counts as demand, so the share may grow to the table's limit meanwhile.
+		seconds = shareDelay.Seconds() + debt/float64(b.tableLimit)
+	}
 	wait := time.Duration(seconds*1000+1) * time.Millisecond
 	return &ThrottledError{Option: b.option, Limit: b.tableLimit, RetryAfter: max(wait, minRetryAfter)}
 }

@@ -71,7 +71,7 @@ func TestLimitAdmitsAWriteAboveTheBurst(t *testing.T) {
 		c.count(1, make([]byte, 200<<10))
 		_, err := c.Write(t.Context(), "t", "k", nil)
 		throttled, ok := client.AsThrottled(err)
-		if !ok || throttled.Limit != 10 || throttled.RetryAfter < 17*time.Second || throttled.RetryAfter > 20*time.Second {
+		if !ok || throttled.Limit != 10 || throttled.RetryAfter < 18*time.Second || throttled.RetryAfter > 21*time.Second {
 			t.Fatalf("the next write: %v", err)
 		}
 		throttled.Wait(t.Context())
