@@ -116,6 +116,9 @@ func (c *kitComparison) measureNoisyLoad(ctx context.Context, db *replicated.Cli
 	share, slowdown := served.median()/allowedRate, p99Beside.median()/p99Alone.median()
 	c.printf("limits, %s: asked for %.1f times the limit, got %.2f; neighbour's p99 %.1f ms alone, %.1f ms beside it (%.2f times)",
 		load.name, asked.median()/allowedRate, share, p99Alone.median(), p99Beside.median(), slowdown)
+	if asked.median() < (1-maxRateError)*noisyRate {
+		return fmt.Errorf("%s: the machine is too busy to send %d requests a second", load.name, noisyRate)
+	}
 	if math.Abs(share-1) > maxRateError || slowdown > maxSlowdown {
 		return fmt.Errorf("%s: want the limit within %.0f %%, and at most %.0f times the p99", load.name, 100*maxRateError, maxSlowdown)
 	}
