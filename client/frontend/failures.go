@@ -68,8 +68,10 @@ func newRequestLog() requestLog {
 // uses one by itself. It is safe for concurrent use.
 type Request struct {
 	log *requestLog
-	// log.mu guards state.
+	// log.mu guards the fields below.
 	state failure
+	// throttled means that the limit of the table has refused the last attempt.
+	throttled bool
 }
 
 // NewRequest returns a Request for a caller with its own retries. The caller must end it.
@@ -87,24 +89,39 @@ func AsRead(ctx context.Context) context.Context { return context.WithValue(ctx,
 func (r *Request) Attempt(region metasrv.RegionID, to client.Endpoint, send func() error) error {
 	l := r.log
 	l.mu.Lock()
+	if r.throttled { // waiting for a limit is no failure
+		r.state.since, r.state.err = time.Now(), nil
+	}
+	_, wasFailing := l.running[r]
+	earlier := r.state
 	r.state.region, r.state.to, l.running[r] = region, to, struct{}{}
 	l.mu.Unlock()
 	err := send()
 	l.recordError(region, to, err)
 	// metasrv knows of a region below its minimum, and would wrongly suspect the leader's network.
 	failed := err != nil && isTransient(err) && !isBelowMinInSync(err)
+	_, throttled := client.AsThrottled(err)
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	r.state.err = err
+	r.state.err, r.throttled = err, throttled
 	if failed {
 		return err
 	}
 	delete(l.running, r)
-	if !r.state.isRead || l.failed[region].isRead {
+	switch {
+	case throttled && wasFailing: // a refusal doesn't show that the region works
+		l.remember(earlier)
+	case !throttled && (!r.state.isRead || l.failed[region].isRead):
 		delete(l.failed, region)
 	}
 	return err
+}
+
+// remember records a failure that ends now. The caller holds l.mu.
+func (l *requestLog) remember(f failure) {
+	f.endedAt = time.Now()
+	l.failed[f.region] = f.after(l.failed[f.region])
 }
 
 // isBelowMinInSync reports whether err has the reason of ErrTooFewInSync, in any engine's domain.
@@ -143,8 +160,7 @@ func (r *Request) End() {
 	_, failed := l.running[r]
 	delete(l.running, r)
 	if failed && (time.Since(r.state.since) >= pingDelay || status.Code(datanode.ToGRPC(r.state.err)) != codes.Canceled) {
-		r.state.endedAt = time.Now()
-		l.failed[r.state.region] = r.state.after(l.failed[r.state.region])
+		l.remember(r.state)
 	}
 }
 

@@ -25,6 +25,7 @@ func TestHowLongARegionHasFailed(t *testing.T) {
 	}{
 		"writes fail in a row":       {[]request{timeout, timeout}, 19 * time.Second},
 		"a read succeeds in between": {[]request{timeout, {isRead: true}, timeout}, 19 * time.Second},
+		"a write is throttled":       {[]request{timeout, {err: &client.ThrottledError{}}, timeout}, 19 * time.Second},
 		"a write succeeds":           {[]request{timeout, {}}, 0},
 		"a write is refused":         {[]request{timeout, {err: metasrv.ErrInvalidArgument}}, 0},
 		"too few are in sync":        {[]request{timeout, {err: datanode.ToGRPC(metasrv.ErrTooFewInSync)}}, 0},
@@ -52,4 +53,34 @@ func TestHowLongARegionHasFailed(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestWaitingForALimitIsNoFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &Frontend{requests: newRequestLog()}
+		r := f.NewRequest()
+		_ = r.Attempt(1, client.Endpoint{}, func() error { return &client.ThrottledError{} })
+		time.Sleep(reportDelay)
+		_ = r.Attempt(1, client.Endpoint{}, func() error {
+			if got := failingRegions(f.requests.current()); len(got) > 0 {
+				t.Errorf("the frontend reports %v", got)
+			}
+			return nil
+		})
+	})
+}
+
+func TestThrottledRetriesHideNoFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &Frontend{requests: newRequestLog()}
+		r := f.NewRequest()
+		for range 5 {
+			_ = r.Attempt(1, client.Endpoint{}, func() error { return io.EOF })
+			time.Sleep(reportDelay / 4)
+			_ = r.Attempt(1, client.Endpoint{}, func() error { return &client.ThrottledError{} })
+		}
+		if got := failingRegions(f.requests.current()); len(got) != 1 || got[0].Error != io.EOF.Error() {
+			t.Errorf("the frontend reports %v", got)
+		}
+	})
 }
