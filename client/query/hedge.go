@@ -49,7 +49,7 @@ type OpenFunc[T any] func(ctx context.Context, replica client.Endpoint) (Receive
 
 // UnservedError means that each replica failed before its first part, so the read may be retried.
 type UnservedError struct {
-	// Errors has one error for each replica, or client.ErrRegionUnavailable if there is none.
+	// Errors has one error for each attempt, or client.ErrRegionUnavailable if there is none.
 	Errors []error
 }
 
@@ -62,7 +62,7 @@ func (e *UnservedError) Unwrap() []error { return e.Errors }
 // ReadAny passes the result of exactly one replica to emit. It asks the task's endpoints in order,
 // and asks the next one when a replica fails or is slow (Dean and Barroso, "The Tail at Scale").
 // The first replica that begins its result wins. If none does, the error is an *UnservedError.
-// After a client.ThrottledError, it asks no further replica.
+// A client.ThrottledError ends the read, unless an earlier replica has yet to respond.
 func ReadAny[T any](ctx context.Context, h *Hedger, task client.ReadTask, open OpenFunc[T], emit func(T) error) error {
 	if len(task.Endpoints) == 0 {
 		return &UnservedError{[]error{client.ErrRegionUnavailable.With("region %s has no leader", task.Region.ID)}}

@@ -23,6 +23,8 @@ type replica struct {
 	accept, compute time.Duration
 	refusal, end    error
 	parts           string
+	// throttled is the time for which it refuses queries because of a limit.
+	throttled time.Duration
 }
 
 type receiverFunc func() (string, error)
@@ -57,6 +59,9 @@ func readAny(ctx context.Context, h *query.Hedger, replicas ...replica) string {
 	got, start := "", time.Now()
 	err := query.ReadAny(ctx, h, task, func(ctx context.Context, e client.Endpoint) (query.Receiver[string], error) {
 		asked.Add(1)
+		if left := replicas[e.NodeID].throttled - time.Since(start); left > 0 {
+			return nil, &client.ThrottledError{RetryAfter: left}
+		}
 		return replicas[e.NodeID].open(ctx)
 	}, func(part string) error {
 		got += part
@@ -79,6 +84,7 @@ func TestReadAny(t *testing.T) {
 		slow    = replica{compute: 5 * time.Second, parts: "st"}
 		refuses = replica{refusal: io.EOF}
 		damaged = replica{end: broken}
+		limited = replica{throttled: 2 * time.Second, parts: "cd"}
 	)
 	for name, c := range map[string]struct {
 		replicas []replica
@@ -96,6 +102,9 @@ func TestReadAny(t *testing.T) {
 		"slow result":              {[]replica{slow, good}, "ab after 1s, 2 asked"},
 		"slow, then bad hedges":    {[]replica{slow, refuses, frozen, good}, "ab after 1.1s, 4 asked"},
 		"failed hedge":             {[]replica{slow, damaged}, "st after 5s, 2 asked"},
+		"throttled":                {[]replica{limited, good}, "unserved after 0s, 1 asked"},
+		"frozen, then throttled":   {[]replica{frozen, limited, good}, "cd after 2s, 3 asked"},
+		"slow, then throttled":     {[]replica{slow, limited, good}, "cd after 2s, 3 asked"},
 		"at most two run":          {[]replica{slow, slow, good}, "st after 5s, 2 asked"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -92,10 +92,11 @@ func (r *race[T]) handle(ctx context.Context, e event[T]) (won bool) {
 	case e.result == nil:
 		e.cancel()
 		r.errs = append(r.errs, e.err)
-		if _, throttled := client.AsThrottled(e.err); throttled {
-			r.queue = nil // the limit is for the whole table
+		if throttled, ok := client.AsThrottled(e.err); ok {
+			r.askAgainAfter(e.replica, throttled.RetryAfter)
+		} else {
+			r.askNext(ctx)
 		}
-		r.askNext(ctx)
 	default:
 		for _, loser := range slices.Concat(r.opening, r.running) {
 			loser.cancel()
@@ -103,6 +104,18 @@ func (r *race[T]) handle(ctx context.Context, e event[T]) (won bool) {
 		return true
 	}
 	return false
+}
+
+// askAgainAfter postpones the next attempt, because a limit is for the whole table. That attempt
+// happens only if an earlier one still hangs then.
+func (r *race[T]) askAgainAfter(replica client.Endpoint, delay time.Duration) {
+	r.queue = slices.Insert(r.queue, 0, replica)
+	due := time.After(max(delay, r.hedger.acceptDelay))
+	if len(r.running) > 0 {
+		r.acceptLate, r.resultLate = nil, due
+	} else {
+		r.acceptLate = due
+	}
 }
 
 // askNext starts an attempt on the next replica, if one is left.
