@@ -46,6 +46,9 @@ func (rc *Receiver) Fail(w http.ResponseWriter, r *http.Request, err error, resp
 	}
 	if throttled, ok := errors.AsType[*client.ThrottledError](err); ok {
 		code = http.StatusTooManyRequests
+		if !cluster.StoredNothing(err) {
+			code = http.StatusServiceUnavailable // Prometheus drops a batch after a 429
+		}
 		w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(throttled.RetryAfter.Seconds()))))
 	}
 	if code == http.StatusInternalServerError && isTemporary(err) {
