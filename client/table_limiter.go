@@ -1,6 +1,8 @@
 package client
 
 import (
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,6 +23,8 @@ type TableLimiter struct {
 
 	mu         sync.Mutex
 	reportedAt time.Time
+	// refusals has what a frontend has refused since reportedAt.
+	refusals map[metasrv.TableID]*metasrvpb.TableDemand
 }
 
 type tableBuckets struct{ reads, writes *tableBucket }
@@ -60,6 +64,34 @@ func (l *TableLimiter) ChargeWrite(region metasrv.RegionID, bytes int) {
 	l.current()[region.Table()].writes.charge(bytesToUnits(bytes, writeUnitBytes))
 }
 
+// CountRefusedRead is for a frontend that refuses a read of a throttled table without asking a
+// datanode. The refusal shows in the table's metrics as one capacity unit, and changes no share.
+func (l *TableLimiter) CountRefusedRead(table metasrv.TableID) {
+	l.countRefusal(table, (*metasrvpb.TableDemand).GetReads, 1)
+}
+
+// CountRefusedWrite is CountRefusedRead for a write of the given size.
+func (l *TableLimiter) CountRefusedWrite(table metasrv.TableID, bytes int) {
+	l.countRefusal(table, (*metasrvpb.TableDemand).GetWrites, bytesToUnits(bytes, writeUnitBytes))
+}
+
+func (l *TableLimiter) countRefusal(table metasrv.TableID, kind func(*metasrvpb.TableDemand) *metasrvpb.Demand, units uint64) {
+	if l == nil {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.refusals == nil {
+		l.refusals = map[metasrv.TableID]*metasrvpb.TableDemand{}
+	}
+	if l.refusals[table] == nil {
+		l.refusals[table] = &metasrvpb.TableDemand{TableId: uint64(table), Reads: &metasrvpb.Demand{}, Writes: &metasrvpb.Demand{}}
+	}
+	demand := kind(l.refusals[table])
+	demand.RefusedRequests++
+	demand.RefusedUnits += units
+}
+
 func (l *TableLimiter) current() map[metasrv.TableID]tableBuckets {
 	if l == nil {
 		return nil
@@ -91,10 +123,11 @@ func (l *TableLimiter) drainDemand() *metasrvpb.DemandReport {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	report, tables, now := &metasrvpb.DemandReport{}, l.current(), time.Now()
-	if len(tables) > 0 {
+	if len(tables)+len(l.refusals) > 0 {
 		report.IntervalMs = uint64(max(1, now.Sub(l.reportedAt).Milliseconds()))
 	}
-	l.reportedAt = now
+	report.Tables = slices.Collect(maps.Values(l.refusals))
+	l.reportedAt, l.refusals = now, nil
 	for id, t := range tables {
 		if reads, writes := t.reads.drainDemand(), t.writes.drainDemand(); reads != nil || writes != nil {
 			report.Tables = append(report.Tables, &metasrvpb.TableDemand{TableId: uint64(id), Reads: reads, Writes: writes})

@@ -27,7 +27,9 @@ type budget struct {
 	limit uint64
 	// demands has no entries for idle nodes.
 	demands map[metasrv.NodeID]demand
-	totals  Totals
+	// frontends has the last refusals of the nodes without a share.
+	frontends map[metasrv.NodeID]demand
+	totals    Totals
 }
 
 // demand has the moving averages of one node, in capacity units per second.
@@ -63,9 +65,24 @@ func (b *budget) record(node metasrv.NodeID, report *metasrvpb.Demand, seconds f
 	b.demands[node] = d
 }
 
+// recordRefusals adds the report of a node without a share.
+func (b *budget) recordRefusals(node metasrv.NodeID, report *metasrvpb.Demand, seconds float64, expiresAt time.Time) {
+	if b.limit == 0 || seconds == 0 {
+		return
+	}
+	b.totals.RefusedUnits += report.GetRefusedUnits()
+	b.totals.RefusedRequests += report.GetRefusedRequests()
+	if b.frontends == nil {
+		b.frontends = map[metasrv.NodeID]demand{}
+	}
+	b.frontends[node] = demand{refused: float64(report.GetRefusedUnits()) / seconds, expiresAt: expiresAt}
+}
+
 // expire forgets the demand of nodes that have stopped reporting it.
 func (b *budget) expire(now time.Time) {
-	maps.DeleteFunc(b.demands, func(_ metasrv.NodeID, d demand) bool { return now.After(d.expiresAt) })
+	isExpired := func(_ metasrv.NodeID, d demand) bool { return now.After(d.expiresAt) }
+	maps.DeleteFunc(b.demands, isExpired)
+	maps.DeleteFunc(b.frontends, isExpired)
 }
 
 // shareOf returns the share of one of the table's nodes, or nil without a limit.
@@ -111,6 +128,9 @@ func (b *budget) usage(now time.Time) Usage {
 	stats := &metasrvpb.LimitStats{Limit: b.limit}
 	for _, d := range b.demands {
 		stats.Served += d.served
+		stats.Refused += d.refused
+	}
+	for _, d := range b.frontends {
 		stats.Refused += d.refused
 	}
 	return Usage{Stats: stats, Totals: b.totals}

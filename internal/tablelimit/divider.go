@@ -76,6 +76,12 @@ func (d *Divider) Exchange(node metasrv.NodeID, report *metasrvpb.DemandReport, 
 		reported[metasrv.TableID(t.GetTableId())] = t
 	}
 	seconds, expiresAt := float64(report.IntervalMs)/1000, now.Add(demandIntervals*interval)
+	for id, counts := range reported {
+		if t := d.tables[id]; t != nil && tables[id] == nil {
+			t.reads.recordRefusals(node, counts.GetReads(), seconds, expiresAt)
+			t.writes.recordRefusals(node, counts.GetWrites(), seconds, expiresAt)
+		}
+	}
 	shares := &metasrvpb.LimitShares{}
 	for id, t := range tables {
 		t.reads.record(node, reported[id].GetReads(), seconds, expiresAt)
@@ -105,7 +111,7 @@ type Usage struct {
 	Totals
 }
 
-// Totals counts what datanodes have reported in this term.
+// Totals counts what nodes have reported in this term.
 type Totals struct{ ServedUnits, RefusedUnits, RefusedRequests uint64 }
 
 // Table returns the status of a table, which is zero if the table has no limits.

@@ -151,7 +151,10 @@ func Run(ctx context.Context, c Config) (err error) {
 	defer func() { err = errors.Join(err, cl.Close()) }()
 	host, _ := os.Hostname() // the address is a name too
 	name := strings.TrimSpace(fmt.Sprintf("%s (%s)", host, mysqlListener.Addr()))
-	tables := cluster.New(cluster.Config{Client: cl, Name: name, Logger: c.Logger, Timeout: c.Timeout, Security: nodeTLS, Zone: c.Zone})
+	units := &client.UnitCounter{}
+	tables := cluster.New(cluster.Config{
+		Client: cl, Name: name, Logger: c.Logger, Timeout: c.Timeout, Security: nodeTLS, Zone: c.Zone, Limiter: units.EnforceLimits(),
+	})
 	defer func() { err = errors.Join(err, tables.Close()) }()
 	var encryption engine.Encryption
 	encryption.TLS, encryption.Required = nodeTLS.MySQLTLSConfig()
@@ -161,7 +164,7 @@ func Run(ctx context.Context, c Config) (err error) {
 	}
 	ready := &readiness{needsRegistration: c.Startup.Unattended()}
 	heartbeats := heartbeatConfig(c, unnamed, mysqlListener.Addr(), httpListener.Addr())
-	heartbeats.OnRegistered = ready.markRegistered
+	heartbeats.OnRegistered, heartbeats.Units = ready.markRegistered, units
 	f := &frontend{
 		config: c, security: nodeTLS, tables: tables, sql: sqlServer, client: cl, probe: probe, ready: ready,
 		heartbeatTask: client.NewHeartbeatTask(cl, heartbeats),

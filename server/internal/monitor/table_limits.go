@@ -34,8 +34,8 @@ func newLimitDesc(name, help string) *prometheus.Desc {
 var (
 	tableLimitDesc      = newLimitDesc("units_per_second", "Limit of a table's reads or writes, in capacity units. Only the metasrv leader has it.")
 	servedUnitsDesc     = newLimitDesc("served_units_total", "Capacity units that datanodes have served under the limit.")
-	refusedUnitsDesc    = newLimitDesc("refused_units_total", "Capacity units that datanodes have refused because of the limit.")
-	refusedRequestsDesc = newLimitDesc("refused_requests_total", "Requests that datanodes have refused because of the limit.")
+	refusedUnitsDesc    = newLimitDesc("refused_units_total", "Capacity units that were refused because of the limit.")
+	refusedRequestsDesc = newLimitDesc("refused_requests_total", "Requests that were refused because of the limit.")
 )
 
 // limitCollector exports the metrics of the tables that have limits.

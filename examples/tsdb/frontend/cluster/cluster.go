@@ -56,6 +56,8 @@ type Config struct {
 	SchemaAge time.Duration
 	// Security encrypts connections to datanodes. The default is plaintext.
 	Security *security.Node
+	// Limiter, if not nil, counts the statements that the frontend itself refuses at a limit.
+	Limiter *client.TableLimiter
 }
 
 // Cluster reads and writes tables. It is safe for concurrent use. Close it when nothing uses it any

@@ -21,6 +21,7 @@ func (c *Cluster) Reduce(ctx context.Context, t *Table, conditions []Condition, 
 		return nil, err
 	}
 	if err := c.readGate.check(t.Name); err != nil {
+		c.cfg.Limiter.CountRefusedRead(t.ID)
 		return nil, err
 	}
 	regions, err := c.regionsToRead(ctx, t, conditions)

@@ -20,6 +20,7 @@ import (
 // silently partial.
 func (c *Cluster) Scan(ctx context.Context, t *Table, q Query) (RowIter, error) {
 	if err := c.readGate.check(t.Name); err != nil {
+		c.cfg.Limiter.CountRefusedRead(t.ID)
 		return nil, err
 	}
 	regions, err := c.regionsToRead(ctx, t, q.Conditions)

@@ -47,6 +47,7 @@ func (c *Cluster) Write(ctx context.Context, inserts ...Insert) error {
 	unsplit := make([]client.Insert, len(inserts))
 	for i, in := range inserts {
 		if err := c.writeGate.check(in.Table.Name); err != nil {
+			c.cfg.Limiter.CountRefusedWrite(in.Table.ID, approxRowsSize(in.Rows))
 			return err
 		}
 		ws[i] = newTableWrite(c, in)
