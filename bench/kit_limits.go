@@ -99,15 +99,18 @@ func (c *kitComparison) measureNoisyLoad(ctx context.Context, db *replicated.Cli
 		var noisy outcomes
 		var background errgroup.Group
 		background.Go(func() error {
-			_, err := c.runAtRate(ctx, noisyRate, noisy.count(load.op, c.duration))
+			report, err := c.runAtRate(ctx, noisyRate, noisy.count(load.op, c.duration))
+			if err == nil && len(report.Errors) > 0 {
+				return fmt.Errorf("%s: requests have failed for other reasons than the limit: %v", load.name, report.Errors)
+			}
 			return err
 		})
 		beside, err := c.runAtRate(ctx, neighbourRate, put)
 		if err := errors.Join(err, background.Wait()); err != nil {
 			return err
 		}
-		if len(beside.Errors) > 0 {
-			return fmt.Errorf("%s: writes of the neighbour have failed: %v", load.name, beside.Errors)
+		if err := errors.Join(checkNeighbour(alone, c.duration), checkNeighbour(beside, c.duration)); err != nil {
+			return fmt.Errorf("%s: %w", load.name, err)
 		}
 		asked = append(asked, float64(noisy.asked.Load())/c.duration.Seconds())
 		served = append(served, float64(noisy.served.Load())/c.duration.Seconds())
@@ -125,11 +128,19 @@ func (c *kitComparison) measureNoisyLoad(ctx context.Context, db *replicated.Cli
 	return nil
 }
 
+// checkNeighbour returns an error if the latencies of a run leave out failed or unsent writes.
+func checkNeighbour(r *loadgen.Report, d time.Duration) error {
+	if want := neighbourRate * d.Seconds(); len(r.Errors) > 0 || float64(r.Operations) < (1-maxRateError)*want {
+		return fmt.Errorf("the neighbour has made %d of %.0f writes, with the errors %v", r.Operations, want, r.Errors)
+	}
+	return nil
+}
+
 // outcomes counts requests by the time of their response. A loadgen.Report goes by their scheduled
 // start, so it would miss served requests while the generator lags.
 type outcomes struct{ asked, served atomic.Uint64 }
 
-// count wraps op, and counts its calls for d after the warm-up.
+// count wraps op, and counts its calls for d after the warm-up. A refusal is no error.
 func (o *outcomes) count(op loadgen.Op, d time.Duration) loadgen.Op {
 	from := time.Now().Add(limitWarmup)
 	return func(ctx context.Context, i uint64) error {
@@ -139,6 +150,9 @@ func (o *outcomes) count(op loadgen.Op, d time.Duration) loadgen.Op {
 			if err == nil {
 				o.served.Add(1)
 			}
+		}
+		if errors.Is(err, client.ErrThrottled) {
+			return nil
 		}
 		return err
 	}
