@@ -64,3 +64,18 @@ func TestInvalidThroughputCanStay(t *testing.T) {
 		})
 	}
 }
+
+// Releases store any value under the name of a limit. Such a table must stay alterable.
+func TestUncheckedLimitsCanStay(t *testing.T) {
+	record := &storagepb.TableRecord{Id: 1024, State: metasrvpb.TableState_TABLE_STATE_PUBLIC, Schema: schema()}
+	options := map[string]string{"max_rcu_per_second": "5k", "max_wcu_per_second": "5", "wcu_per_second": "20"}
+	record.Schema.Options = options
+	stored, view := state.Encode(record), newCluster(t).View()
+	if got := catalog.LimitsIn(stored); got != (catalog.Throughput{WCUs: 5}) {
+		t.Errorf("the limits are %+v", got)
+	}
+	checkField(t, catalog.CheckLimits(view, options, stored), "")
+	checkField(t, catalog.CheckLimits(view, nil, stored), "")
+	options["max_rcu_per_second"] = "6k"
+	checkField(t, catalog.CheckLimits(view, options, stored), "schema.options[max_rcu_per_second]")
+}

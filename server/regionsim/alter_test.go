@@ -179,11 +179,14 @@ func (c *cluster) schemaMismatches() (found []string) {
 }
 
 // checkSchemas records the schemaMismatches of a healed cluster.
-func (c *cluster) checkSchemas() {
-	found := c.schemaMismatches()
+func (c *cluster) checkSchemas() { c.checkEventuallyNone(c.schemaMismatches) }
+
+// checkEventuallyNone records the mismatches that don't go away.
+func (c *cluster) checkEventuallyNone(mismatches func() []string) {
+	found := mismatches()
 	// A node that has served without metasrv may have been reconnected only this moment.
 	for began := time.Now(); len(found) > 0 && time.Since(began) < waitLimit && c.pause(time.Second); {
-		found = c.schemaMismatches()
+		found = mismatches()
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

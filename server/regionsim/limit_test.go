@@ -55,6 +55,30 @@ func (c *scenario) wantSettledRate(when string, want float64, region uint64, nod
 	c.wantRate(when, want, region, nodes...)
 }
 
+// limitMismatches lists the replicas whose node disagrees with metasrv on whether their table has a
+// write limit. It leaves the limiters in debt.
+func (c *cluster) limitMismatches() (found []string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	view := c.quorum.View()
+	for _, t := range readPlan(view).tables {
+		limit := catalog.LimitsIn(catalog.TableValue(view, metasrv.TableID(t.Table.Id))).WCUs
+		for _, region := range t.Route.GetRegions() {
+			for _, planned := range region.Replicas {
+				n, id := c.node(planned.NodeId), metasrv.RegionID(region.RegionId)
+				if !planned.InSync || !n.reachesMetasrv() || n.process.limiter == nil {
+					continue
+				}
+				n.process.limiter.ChargeWrite(id, 1<<20)
+				if err := n.process.limiter.AdmitWrite(id, 1); (err != nil) != (limit > 0) {
+					found = append(found, fmt.Sprintf("region %d has the limit %d, but a write to node %d gets %v", id, limit, n.id, err))
+				}
+			}
+		}
+	}
+	return found
+}
+
 func TestLimitFollowsTheDemand(t *testing.T) {
 	runScenario(t, 3, noRepairs, func(t *testing.T, c *scenario) {
 		region, neighbour := c.table("t", 3, 3, withWriteLimit)[0], c.table("other", 1, 3)[0]

@@ -126,6 +126,9 @@ func run(t *testing.T, s *schedule) *outcome {
 			if (s.seed+uint64(i))%2 == 0 {
 				ranged(request)
 			}
+			if i == 0 && s.version == 0 {
+				withWriteLimit(request)
+			}
 			if _, err := c.createTable(request); err != nil {
 				c.t.Fatal(err)
 			}
@@ -144,6 +147,7 @@ func run(t *testing.T, s *schedule) *outcome {
 		c.checkHealed()
 		c.checkEventLog()
 		c.checkSchemas()
+		c.checkEventuallyNone(c.limitMismatches)
 	})
 }
 

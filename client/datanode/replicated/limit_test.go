@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/frontend"
+	"github.com/metasrv/metasrv/internal/suite"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -65,6 +67,28 @@ func TestLimitCountsEachWriteOnce(t *testing.T) {
 	})
 }
 
+func TestLimitHoldsThroughASplitAndAMerge(t *testing.T) {
+	suite.Simulation(t)
+	simulate(t, 1, func(t *testing.T, c *cluster) {
+		c.setLimit(schema.OptionMaxWCUs, 4)
+		var procedures sync.WaitGroup
+		procedures.Go(func() {
+			time.Sleep(6 * time.Second)
+			c.await(c.Metasrv().SplitRegion(t.Context(), c.firstRegion("t")))
+			c.awaitInSync()
+			c.await(c.Metasrv().MergeRegions(t.Context(), c.firstRegion("t"), 0))
+		})
+		admitted, _ := c.wantAdmitted(4, func() error {
+			_, err := c.Write(t.Context(), "t", "k", nil)
+			return err
+		})
+		procedures.Wait()
+		if got, err := c.Read(t.Context(), "t", "k", nil); string(got) != fmt.Sprint(admitted) {
+			t.Errorf("%s writes were applied, want %d: %v", got, admitted, err)
+		}
+	})
+}
+
 func TestLimitAdmitsAWriteAboveTheBurst(t *testing.T) {
 	simulate(t, 1, func(t *testing.T, c *cluster) {
 		c.setLimit(schema.OptionMaxWCUs, 10)
@@ -82,6 +106,7 @@ func TestLimitAdmitsAWriteAboveTheBurst(t *testing.T) {
 }
 
 func TestLimitCoversAllReads(t *testing.T) {
+	suite.Simulation(t)
 	simulateWith(t, onDisk, 1, func(t *testing.T, c *cluster) {
 		const keys = 20
 		for i := range keys {
