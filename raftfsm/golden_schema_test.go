@@ -47,3 +47,15 @@ func goldenSchemaChanges(g *goldenLog) {
 		alter(8, other),
 	)
 }
+
+// goldenLimits changes the limits of a table whose datanodes follow no schemas.
+func goldenLimits(g *goldenLog) {
+	change := func(changes ...*metasrvpb.TableChange) *storagepb.Command {
+		return cmd(storagepb.CommandKind_COMMAND_KIND_CHANGE_TABLE, &storagepb.ChangeTable{Name: goldenName("safe"), Changes: changes})
+	}
+	g.add(
+		change(schema.SetOption(schema.OptionMaxRCUs, "5"), schema.SetOption(schema.OptionMaxWCUs, "7")),
+		change(schema.UnsetOption(schema.OptionMaxWCUs), schema.SetOption("k", "v")), // refused
+		change(schema.UnsetOption(schema.OptionMaxRCUs)),
+	)
+}

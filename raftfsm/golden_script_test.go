@@ -88,6 +88,7 @@ func goldenScript() []goldenEntry {
 	goldenEvents(g)
 	goldenNodeIDs(g)
 	goldenRetriesAndPools(g)
+	goldenLimits(g)
 	return g.entries
 }
 
