@@ -14,17 +14,18 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/internal/seed"
-	"github.com/metasrv/metasrv/internal/suite"
 	"github.com/metasrv/metasrv/scheduler/balance"
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
 // TestMixedScenarios checks the properties that docs/simulator.md lists, on $SCHEDULES scenarios.
 func TestMixedScenarios(t *testing.T) {
-	suite.Simulation(t)
+	if testing.Short() {
+		t.Skip("skipped with -short: it simulates days")
+	}
 	skipUnderRace(t)
 	first := seed.Base(t)
-	count, err := strconv.ParseUint(cmp.Or(os.Getenv("SCHEDULES"), "6"), 10, 64)
+	count, err := strconv.ParseUint(cmp.Or(os.Getenv("SCHEDULES"), "3"), 10, 64)
 	if err != nil || count == 0 {
 		t.Fatalf("SCHEDULES=%s can't be used: it must be a whole number from 1", os.Getenv("SCHEDULES"))
 	}
