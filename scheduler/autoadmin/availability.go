@@ -33,6 +33,8 @@ type nodeAvailability struct {
 	// inferredSize is the node's size relative to a typical node, as estimated by
 	// inferCapacityFromSpeed. It is 0 unless the node was classified as a smaller machine.
 	inferredSize float64
+	// unsettledSince is the time from which each plan has seen a jump of the node's load, or zero.
+	unsettledSince time.Time
 	// overloadedSince is when the current overload began, or zero.
 	overloadedSince time.Time
 	// overload is the latest diagnosis of that overload.

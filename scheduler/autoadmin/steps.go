@@ -1,6 +1,9 @@
 package autoadmin
 
 import (
+	"time"
+
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/scheduler/history"
 	"github.com/metasrv/metasrv/scheduler/load"
 )
@@ -12,6 +15,8 @@ const (
 	endedLoadRatio = 5
 	// notableRise is the rise of a node's utilisation that a new region may have caused.
 	notableRise = 0.05
+	// maxUnsettledWindows is the number of load windows for which a node can be unsettled in a row.
+	maxUnsettledWindows = 6
 )
 
 // addLatestLoads adds the loads of the last minutes to the busiest regions. A history takes 40
@@ -44,6 +49,23 @@ func (b *balancer) addLatestLoads(m *roundState, c *clusterModel, loadHistory hi
 			for _, n := range r.Replicas {
 				c.Nodes[n].Unsettled = true
 			}
+		}
+	}
+	b.limitUnsettledTime(m, c)
+}
+
+// limitUnsettledTime clears Unsettled on nodes whose load jumps all the time. They would never get
+// a replica, and their histories have the mean of that load by now.
+func (b *balancer) limitUnsettledTime(m *roundState, c *clusterModel) {
+	for i := range m.nodes {
+		n := &c.Nodes[i]
+		switch p := b.availability[metasrv.NodeID(n.ID)]; {
+		case !n.Unsettled:
+			p.unsettledSince = time.Time{}
+		case p.unsettledSince.IsZero() || p.unsettledSince.After(m.now):
+			p.unsettledSince = m.now
+		case m.now.Sub(p.unsettledSince) > maxUnsettledWindows*b.window:
+			n.Unsettled = false
 		}
 	}
 }
