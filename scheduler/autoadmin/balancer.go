@@ -185,6 +185,7 @@ func (b *balancer) addPlanningInputs(m *roundState, c *clusterModel) {
 	c.Splits = m.isPolicyEnabled(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_SPLIT)
 	c.PromptSplits = m.Mode(splitPolicy) == metasrvpb.PolicyMode_POLICY_MODE_AUTO
 	c.IgnoreFullDisks = !m.isPolicyEnabled(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF)
+	c.FullCooldowns = !m.hasAutoRelief() // a move of the policy balance would not be admitted earlier
 	c.WriteWeight, c.LeadWeight, c.Limits = m.WriteWeight, leaderWriteOverhead, balanceLimits(m.Settings)
 	for id, last := range b.lastChanges {
 		if m.now.Sub(last.leaderChangedAt) > decision.MaxCooldown { // every cooldown has expired

@@ -29,6 +29,8 @@ type Cluster struct {
 	// IgnoreLoad turns load balancing off, for example while the load is unknown. A plan still
 	// relieves full disks, fixes violations, and balances leader counts.
 	IgnoreLoad bool
+	// FullCooldowns disables the shorter move cooldown on nodes that stay overloaded.
+	FullCooldowns bool
 	// Pending lists the changes in progress, including changes that the balancer did not start.
 	Pending []Decision
 	// WriteWeight is the load of a write capacity unit, relative to a read capacity unit. 0 means

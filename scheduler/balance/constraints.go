@@ -64,7 +64,7 @@ func (p *plan) needsRepair(r *Region) bool {
 // are added during a rise of the load would stay empty for hours.
 func (p *plan) inMoveCooldown(r *Region, replica int) bool {
 	rest := p.limits.MoveRest
-	if p.cluster.Nodes[r.Replicas[replica]].Overload != NoOverload && p.now-r.Manual > rest {
+	if p.cluster.Nodes[r.Replicas[replica]].Overload != NoOverload && p.now-r.Manual > rest && !p.cluster.FullCooldowns {
 		rest /= overloadCooldownDivisor
 	}
 	return p.now-r.Moved <= rest || replica == 0 && p.now-r.Led <= p.limits.LeadRest
