@@ -29,8 +29,8 @@ func (all departures) markRegions(m *roundState, c *clusterModel) {
 	for key, at := range all {
 		if m.now.Sub(at).Abs() > balance.CooldownsUntilSettled*m.MoveCooldown() {
 			delete(all, key)
-		} else if i, node := c.regionIndex(key.region), m.liveNodeIndex(key.node); i >= 0 && node >= 0 {
-			c.Regions[i].Left = append(c.Regions[i].Left, node)
+		} else if i := c.regionIndex(key.region); i >= 0 {
+			c.Regions[i].Left = append(c.Regions[i].Left, c.nodeIndex(metasrv.NodeID(key.node)))
 		}
 	}
 }

@@ -33,8 +33,16 @@ func largeCluster() *Cluster {
 	return c
 }
 
-func BenchmarkPlan(b *testing.B) {
+func BenchmarkPlan(b *testing.B) { benchmarkPlan(b, largeCluster()) }
+
+func BenchmarkPlanWithManyClasses(b *testing.B) {
 	c := largeCluster()
+	addTenants(c, 10)
+	benchmarkPlan(b, c)
+}
+
+func benchmarkPlan(b *testing.B, c *Cluster) {
+	b.Helper()
 	b.ReportAllocs()
 	for b.Loop() {
 		decisions, _ := Plan(now+51*13*load.Window, c)

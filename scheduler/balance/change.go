@@ -65,11 +65,11 @@ func (p *plan) listCandidates() {
 
 // sampleRegions returns the index of the first region to examine, and the stride. The stride is 1
 // unless the nodes in p.hotAndColdNodes host about maxExaminedRegions regions or more. The first
-// index rotates over time, so that successive plans examine different samples.
+// index changes over time, so that successive plans examine different samples.
 func (p *plan) sampleRegions() (first, step int) {
 	near := min(len(p.cluster.Regions), int(float32(len(p.hotAndColdNodes))*p.meanReplicas))
 	step = 1 + near/maxExaminedRegions
-	return int(p.now / deferredPlanInterval % int64(step)), step
+	return p.newRandom().IntN(step), step
 }
 
 // isCandidateRegion reports whether a region may change now, and has a replica on a node in

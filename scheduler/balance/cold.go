@@ -61,10 +61,10 @@ func (p *plan) largestColdReplica(from, to int, maxMB float64) (best correctiveM
 	largest := 0.0
 	// A replica counts as cold if its load per MB is at most this threshold.
 	hot := coldLoadRatio * float64(p.meanLoad/p.meanMB)
-	for i := range p.cluster.Regions {
+	for _, i := range p.regionsOn(from) {
 		r := &p.cluster.Regions[i]
 		k := slices.Index(r.Replicas, from)
-		if k < 0 || p.frozenRegions[i] || r.MB <= largest || r.MB > maxMB || p.inMoveCooldown(r, k) || p.needsRepair(r) || !p.mayMoveTo(r, from, to) {
+		if p.frozenRegions[i] || r.MB <= largest || r.MB > maxMB || p.inMoveCooldown(r, k) || p.needsRepair(r) || !p.mayMoveTo(r, from, to) {
 			continue
 		}
 		l := p.replicaLoadDelta(r, k)
@@ -73,4 +73,20 @@ func (p *plan) largestColdReplica(from, to int, maxMB float64) (best correctiveM
 		}
 	}
 	return best
+}
+
+// regionsOn returns the regions that have a replica on the given node.
+func (p *plan) regionsOn(node int) []int {
+	if p.regionsByNode == nil {
+		p.regionsByNode = make([][]int, len(p.nodes))
+		for n := range p.nodes {
+			p.regionsByNode[n] = make([]int, 0, int(p.nodes[n].replicas))
+		}
+		for i := range p.cluster.Regions {
+			for _, n := range p.cluster.Regions[i].Replicas {
+				p.regionsByNode[n] = append(p.regionsByNode[n], i)
+			}
+		}
+	}
+	return p.regionsByNode[node]
 }

@@ -3,6 +3,7 @@ package balance
 import (
 	"cmp"
 	"encoding/binary"
+	"math/rand/v2"
 	"slices"
 
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -25,20 +26,41 @@ func (p *plan) selectHotAndColdNodes() {
 	p.costBuffer = make([]float32, len(p.hotAndColdNodes))
 }
 
-// extremesOfEachClass returns the first and the last nodes of each class in the given order.
-func (p *plan) extremesOfEachClass(nodes []int, order func(a, b int) int) (extremes []int) {
+// extremesOfEachClass returns the first and the last nodes of each class in the given order. If those
+// are too many, it returns the extremes of the cluster and of some classes.
+func (p *plan) extremesOfEachClass(nodes []int, order func(a, b int) int) []int {
 	if len(nodes) <= 2*hotAndColdNodeLimit {
 		return nodes
 	}
-	for _, class := range p.classify(nodes) {
-		slices.SortStableFunc(class, order)
-		if limit := max(minNodesPerClass, hotAndColdNodeLimit*len(class)/len(nodes)); len(class) > 2*limit {
-			class = slices.Delete(class, limit, len(class)-limit)
-		}
-		extremes = append(extremes, class...)
+	classes := p.classify(nodes)
+	for i, class := range classes {
+		classes[i] = extremes(class, max(minNodesPerClass, hotAndColdNodeLimit*len(class)/len(nodes)), order)
 	}
-	return extremes
+	if all := slices.Concat(classes...); len(all) <= maxFocusNodes {
+		return all
+	}
+	chosen := extremes(nodes, hotAndColdNodeLimit, order)
+	for _, i := range p.newRandom().Perm(len(classes)) {
+		more := slices.DeleteFunc(classes[i], func(n int) bool { return slices.Contains(chosen, n) })
+		if len(chosen)+len(more) <= maxFocusNodes {
+			chosen = append(chosen, more...)
+		}
+	}
+	return chosen
 }
+
+// extremes sorts nodes, and keeps only limit of them at each end.
+func extremes(nodes []int, limit int, order func(a, b int) int) []int {
+	slices.SortStableFunc(nodes, order)
+	if len(nodes) <= 2*limit {
+		return nodes
+	}
+	return slices.Delete(nodes, limit, len(nodes)-limit)
+}
+
+// newRandom returns a generator that depends only on the time of the plan. A rotation by that time
+// would skip samples for ever, because plans come at fixed intervals.
+func (p *plan) newRandom() *rand.Rand { return rand.New(rand.NewPCG(uint64(p.now), 0)) }
 
 // nodeClass is equal for nodes that are open to the same replicas.
 type nodeClass struct {

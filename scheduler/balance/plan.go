@@ -29,6 +29,8 @@ type plan struct {
 	maxCapacity  float32
 	// idle means that all nodes have too little load for load balancing.
 	idle bool
+	// regionsByNode is nil until regionsOn needs it.
+	regionsByNode [][]int
 	// costBuffer is a reusable buffer for the costs of one move.
 	costBuffer []float32
 

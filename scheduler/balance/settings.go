@@ -50,6 +50,8 @@ const (
 	hotAndColdNodeLimit = 16
 	// minNodesPerClass is the least share of hotAndColdNodeLimit that a class of nodes gets.
 	minNodesPerClass = 4
+	// maxFocusNodes limits the nodes of all classes together. The time of a plan grows with its cube.
+	maxFocusNodes = 128
 	// Zones or racks divide the nodes into classes if there are at most maxCoarseDomains of them.
 	maxCoarseDomains = 8
 	// maxCandidates is the maximum number of candidate moves per node in plan.hotAndColdNodes. The
