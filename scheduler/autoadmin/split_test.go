@@ -151,7 +151,7 @@ func TestNewLoadCausesASplit(t *testing.T) {
 		w.wcus = 0
 		w.pass(time.Minute)
 		w.wcus = 900
-		w.pass(time.Minute)
+		w.pass(50 * time.Second) // the step counts when its first minute is recorded
 		w.wantSplits("")
 		w.pass(3 * time.Minute)
 		w.wantSplits("DONE")
