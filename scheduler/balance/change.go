@@ -120,12 +120,17 @@ func (m *moveCandidate) updateGain(p *plan, a, b int) {
 	if m.from == a || m.from == b {
 		m.sourceGain = -m.delta.cost(&p.nodes[m.from], -1)
 	}
+	// The choice stands unless one of its nodes has changed, or a or b is now at least as good.
+	outdated := m.from == a || m.from == b || m.to == a || m.to == b
 	for k, n := range p.hotAndColdNodes {
 		if n == a || n == b {
 			m.targetCosts[k] = m.delta.imbalanceCost(&p.nodes[n], 1)
+			outdated = outdated || m.sourceGain-m.targetCosts[k]-m.price >= m.gain && p.mayMoveTo(&p.cluster.Regions[m.region], m.from, n)
 		}
 	}
-	m.chooseTarget(p)
+	if outdated {
+		m.chooseTarget(p)
+	}
 }
 
 // chooseTarget sets m.to to the node with the highest gain.
