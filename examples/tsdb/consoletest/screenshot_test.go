@@ -6,12 +6,14 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/chromedp/chromedp"
 
 	"github.com/metasrv/metasrv/client/clienttest"
+	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 	"github.com/metasrv/metasrv/internal/suite"
 )
 
@@ -27,7 +29,13 @@ func TestScreenshots(t *testing.T) {
 		t.Skip("needs -screenshots")
 	}
 	b := startBrowser(t)
-	c := startDatabase(t, 600, "eu-1a", "eu-1a", "eu-1b", "eu-1b", "eu-1c", "eu-1c")
+	c := startDatabase(t, 120, "eu-1a", "eu-1a", "eu-1b", "eu-1b", "eu-1c", "eu-1c")
+	// Nothing moves in a nearly idle cluster, and one client doesn't load it more.
+	var clients sync.WaitGroup
+	t.Cleanup(clients.Wait)
+	for range 5 {
+		clients.Go(func() { local.RunSampleLoad(t.Context(), c.db, 120) })
+	}
 	defer b.open("about:blank")
 	root := "http://" + c.Members[0].HTTP + "/ui/"
 	t.Logf("recording load for %s at %s", *history, root)
