@@ -160,7 +160,8 @@ func errorText(e *metasrv.Error) string {
 	case e.Field == "at" && leadingVerbPattern.MatchString(e.Message):
 		return "--at " + e.Message
 	case leadingVerbPattern.MatchString(e.Message):
-		return strings.ReplaceAll(e.Field, "_", " ") + " " + e.Message
+		name, _, _ := strings.Cut(e.Field, "[") // the key of a map stays as it was typed
+		return strings.ReplaceAll(name, "_", " ") + e.Field[len(name):] + " " + e.Message
 	}
 	return e.Message
 }

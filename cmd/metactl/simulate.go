@@ -178,6 +178,9 @@ func (a *app) showSimulationStats(scenario string, policies []string, results []
 				w.Printf("\nWith the policy %s, %s ended short of replicas.\n", policies[i], output.Plural(uint64(r.ShortRegions), "region"))
 			}
 		}
+		for _, line := range results[0].Scaling {
+			w.Printf("\n%s.\n", line)
+		}
 		if splits := results[0].Splits; splits > 0 {
 			w.Printf("\n%s has made %s. To see why: --decisions -\n", policies[0], output.Plural(uint64(splits), "split"))
 		}

@@ -8,7 +8,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Both regions of an overloaded node have just moved. A plan must not count on moves that can't begin.
+// Both regions of an overloaded node have just moved. A plan must not count on moves that can't
+// begin.
 func TestOnlyAutomaticReliefShortensTheCooldown(t *testing.T) {
 	for mode, want := range map[metasrvpb.PolicyMode]int{metasrvpb.PolicyMode_POLICY_MODE_AUTO: 1, modeAdvise: 0} {
 		o := playOverload(50, 0, func(o *SimulatedLoop) {

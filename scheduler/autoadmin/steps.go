@@ -20,8 +20,8 @@ const (
 )
 
 // addLatestLoads adds the loads of the last minutes to the busiest regions. A history takes 40
-// minutes to follow a step. Meanwhile a plan would make room for load that has ended, and fill nodes
-// whose load has risen.
+// minutes to follow a step. Meanwhile a plan would make room for load that has ended, and fill
+// nodes whose load has risen.
 func (b *balancer) addLatestLoads(m *roundState, c *clusterModel, loadHistory history.Snapshot) {
 	large := c.LargeSwing()
 	for i := range c.Regions {

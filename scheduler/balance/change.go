@@ -157,7 +157,7 @@ func (p *plan) mayMoveTo(r *Region, from, to int) bool {
 	if (slices.Contains(r.Left, to) || p.cluster.Nodes[to].Unsettled) && p.cluster.Nodes[from].Overload == NoOverload {
 		return false
 	}
-	return p.acceptsReplica(r, to) && p.checkMove(r, from, to).Violates == 0
+	return p.acceptsReplica(r, to) && !p.needsItsRoom(from, to) && p.checkMove(r, from, to).Violates == 0
 }
 
 func (p *plan) addTransferCandidate(all *shortlist[leaderCandidate], region, to int, o *load.Outlook, inFocus []bool) {

@@ -26,8 +26,8 @@ func (p *plan) selectHotAndColdNodes() {
 	p.costBuffer = make([]float32, len(p.hotAndColdNodes))
 }
 
-// extremesOfEachClass returns the first and the last nodes of each class in the given order. If those
-// are too many, it returns the extremes of the cluster and of some classes.
+// extremesOfEachClass returns the first and the last nodes of each class in the given order. If
+// those are too many, it returns the extremes of the cluster and of some classes.
 func (p *plan) extremesOfEachClass(nodes []int, order func(a, b int) int) []int {
 	if len(nodes) <= 2*hotAndColdNodeLimit {
 		return nodes
@@ -108,7 +108,8 @@ func (p *plan) coarseDomainLevels() [][]int {
 	})
 }
 
-// isRestricted reports whether a node is on probation or slow, or has no room for a typical replica.
+// isRestricted reports whether a node is on probation or slow, or has no room for a typical
+// replica.
 func (p *plan) isRestricted(node int) bool {
 	typical := placement.Region{Size: float64(p.meanMB / p.meanReplicas)}
 	if n := &p.constraints.Nodes[node]; n.Reserved != (placement.Throughput{}) {

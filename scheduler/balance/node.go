@@ -54,6 +54,9 @@ func (p *plan) weightedLoad(r *Region, o *load.Outlook, share load.Load) (v load
 	// Small bursts average out. Large ones count in full, even if no sample has them together.
 	burst := peak - sum/load.Samples
 	v[burstPoint] = sum/load.Samples + burst*min(1, max(burst, -burst)/p.largeBurst)
+	if known := share.Write*o.Burst.Write + share.Read*o.Burst.Read; known*known > v[burstPoint]*v[burstPoint] {
+		v[burstPoint] = known
+	}
 	// Tables with consecutive numbers get different buckets. The sign comes from Fibonacci hashing.
 	hash := uint64(r.Table) * 0x9E3779B97F4A7C15
 	if hash>>63 == 0 {
@@ -84,6 +87,10 @@ type node struct {
 	replicas, mb float32
 	// load is the expected load.
 	load loadVector
+	// surging means that the node is hot, and that the latest load of its regions explains it.
+	surging bool
+	// burst is the largest rise of a replica's load, if that is a large swing.
+	burst float32
 	// latest is the load of the last minutes. A moving replica counts on both of its nodes.
 	latest float32
 	// past is the load that the node's replicas had in the samples of their histories.

@@ -63,6 +63,9 @@ func (p *plan) addRegionLoad(r *Region) {
 			to[k] += l
 		}
 		p.nodes[n].latest += r.latestLoad(share)
+		if o.Burst != (load.Load{}) {
+			p.nodes[n].burst = max(p.nodes[n].burst, v[burstPoint]-mean(v[:load.Samples]))
+		}
 		p.nodes[n].replicas++
 		p.nodes[n].mb += float32(r.MB)
 		p.recordHeavyReplica(r, i, &v)
@@ -92,15 +95,21 @@ func (c *Cluster) LargeSwing() load.Load {
 	return load.Load{Write: large / c.writeWeight(), Read: large}
 }
 
-// addSurges raises the forecast of a node whose utilisation has risen in the last minutes, while any
-// node is hot. The histories of its regions don't show that yet.
+// addSurges raises the forecast of each node to its latest load, while any node is hot. The
+// histories don't show that load yet. The CPU usage would be too noisy for this.
 func (p *plan) addSurges() {
-	if !slices.ContainsFunc(p.cluster.Nodes, func(n Node) bool { return n.Hot() }) {
+	anyHot := false
+	for i := range p.nodes {
+		n := &p.nodes[i]
+		n.surging = p.cluster.Nodes[i].Hot() && n.latest > overloadThreshold*n.capacity
+		anyHot = anyHot || n.surging
+	}
+	if !anyHot {
 		return
 	}
-	for i, measured := range p.cluster.Nodes {
+	for i := range p.nodes {
 		n := &p.nodes[i]
-		surge := max(0, float32(measured.Recent)*n.capacity-n.load[load.Samples])
+		surge := max(0, n.latest-n.load[load.Samples])
 		for k := load.Samples; k < load.Points; k++ {
 			n.load[k] += surge
 		}

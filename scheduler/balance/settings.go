@@ -24,8 +24,8 @@ const (
 	defaultMaxCopies      = 2
 	defaultMoveCooldown   = 4 * 3600
 	defaultLeaderCooldown = 3600
-	// CooldownsUntilSettled is the number of move cooldowns, by default a day, in which another move of
-	// a region has a higher price, and in which Region.Left applies.
+	// CooldownsUntilSettled is the number of move cooldowns, by default a day, in which another
+	// move of a region has a higher price, and in which Region.Left applies.
 	CooldownsUntilSettled = 6
 	// overloadCooldownDivisor shortens the move cooldown on a node that stays overloaded.
 	overloadCooldownDivisor = 4
@@ -50,7 +50,8 @@ const (
 	hotAndColdNodeLimit = 16
 	// minNodesPerClass is the least share of hotAndColdNodeLimit that a class of nodes gets.
 	minNodesPerClass = 4
-	// maxFocusNodes limits the nodes of all classes together. The time of a plan grows with its cube.
+	// maxFocusNodes limits the nodes of all classes together. The time of a plan grows with its
+	// cube.
 	maxFocusNodes = 128
 	// Zones or racks divide the nodes into classes if there are at most maxCoarseDomains of them.
 	maxCoarseDomains = 8
@@ -90,7 +91,8 @@ const (
 	forecastWeight = 0.2
 	// burstWeight is the weight of burstPoint.
 	burstWeight = 0.01
-	// Deviations are relative to at least lowUtilisation, so that they matter less in a quiet cluster.
+	// Deviations are relative to at least lowUtilisation, so that they matter less in a quiet
+	// cluster.
 	lowUtilisation = 0.25
 	// negligibleUtilisation keeps divisors above zero.
 	negligibleUtilisation = 0.001
@@ -103,7 +105,7 @@ const (
 	// movePrice and moveSizePrice are the fixed and the size-dependent part of a move's price. They
 	// are normalised so that moving all replicas of an average node costs movePrice +
 	// moveSizePrice.
-	movePrice     = 0.05
+	movePrice     = 0.046
 	moveSizePrice = 0.035
 	// repeatFactor multiplies the price of a region that has moved recently.
 	repeatFactor = 3

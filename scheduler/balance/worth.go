@@ -9,11 +9,13 @@ import (
 const (
 	// lastingShare is the part of its price that a change must gain without the forecast.
 	lastingShare = 0.2
-	// minQuickRelief is the utilisation that a leader transfer must take from a hot node, if it has no
-	// lasting gain.
+	// minQuickRelief is the utilisation that a leader transfer must take from a hot node, if it has
+	// no lasting gain.
 	minQuickRelief = 0.01
 	// Below toleratedPastPeak, a peak of the past counts only in the objective function.
 	toleratedPastPeak = 1.1
+	// burstMargin is about the error of the estimated height of a burst.
+	burstMargin = 0.2
 	// A node has dormant load if its past peak is dormantLoad above its expected peak.
 	dormantLoad = 0.15
 )
@@ -33,7 +35,7 @@ func (p *plan) objectionTo(op string, from, to int, d *loadDelta, price float32)
 	switch {
 	case p.isIdle(from) && p.isIdle(to):
 		return tooLittleLoad
-	case d.lastingGain(a, b) < lastingShare*price && !(op == Lead && p.relievesAtOnce(from, to, d)):
+	case d.lastingGain(a, b) < lastingShare*price && (op != Lead || !p.relievesAtOnce(from, to, d)):
 		return shortLived
 	case p.raisesPeak(from, to, d):
 		return higherPeak
@@ -50,13 +52,25 @@ func (p *plan) isIdle(node int) bool {
 	return p.nodes[node].peak < idleUtilisation
 }
 
+// needsItsRoom reports whether the target of a move is hot in its bursts, and the source is not
+// much worse off. Otherwise such nodes would pass replicas around with each burst.
+func (p *plan) needsItsRoom(from, to int) bool {
+	source, target := &p.nodes[from], &p.nodes[to]
+	if target.burst == 0 || !source.live || !target.live {
+		return false
+	}
+	inBurst := func(n *node) float32 { return (mean(n.load[:load.Samples]) + n.burst) / n.capacity }
+	worst := max(inBurst(source), float32(p.cluster.Nodes[from].Utilisation))
+	return inBurst(target) > max(overloadThreshold, worst-burstMargin)
+}
+
 // relievesAtOnce reports whether a change takes a notable load from a hot node.
 func (p *plan) relievesAtOnce(from, to int, d *loadDelta) bool {
 	gives, shifted := from, forecastMean(&d.load)
 	if shifted < 0 {
 		gives, shifted = to, -shifted
 	}
-	return p.cluster.Nodes[gives].Hot() && shifted >= minQuickRelief*p.nodes[gives].capacity
+	return p.nodes[gives].surging && shifted >= minQuickRelief*p.nodes[gives].capacity
 }
 
 // lastingGain returns the gain of a change without the forecast of the next two hours.
@@ -75,8 +89,8 @@ func (d *loadDelta) gainIn(from, to *node, first, end int) (gain float32) {
 	return gain
 }
 
-// raisesPeak reports whether a change gives one of its nodes a peak that matters, and that is higher
-// than both have without it. Such a change at best passes an overload on.
+// raisesPeak reports whether a change gives one of its nodes a peak that matters, and that is
+// higher than both have without it. Such a change at best passes an overload on.
 func (p *plan) raisesPeak(from, to int, d *loadDelta) bool {
 	a, b := p.nodes[from], p.nodes[to]
 	if !a.live || !b.live {
@@ -92,14 +106,19 @@ func (p *plan) raisesPeak(from, to int, d *loadDelta) bool {
 	a.add(d, -1)
 	b.add(d, 1)
 	after := a.peaks().max(b.peaks())
-	if burst := d.load[burstPoint] - mean(d.load[:load.Samples]); max(burst, -burst) < p.largeBurst/4 {
+	if !p.hasLargeBursts(d) {
 		after.allBursts = 0 // only large bursts must stay apart
 	}
 	return after.max(limit) != limit
 }
 
-// peaks has the highest utilisation of a node: in the last minutes, in the forecast, in the forecast
-// or the past as it really was, and if all large bursts came at once.
+func (p *plan) hasLargeBursts(d *loadDelta) bool {
+	burst := d.load[burstPoint] - mean(d.load[:load.Samples])
+	return max(burst, -burst) >= p.largeBurst/4
+}
+
+// peaks has the highest utilisation of a node: in the last minutes, in the forecast, in the
+// forecast or the past as it really was, and if all large bursts came at once.
 type peaks struct{ latest, soon, ever, allBursts float32 }
 
 func (n *node) peaks() peaks {

@@ -3,14 +3,15 @@ package load
 import "slices"
 
 const (
-	// The part of a deviation from the mean that lasts is minPersistence, plus correlationWeight times
-	// the correlation of the samples. Both are close to a fit to the published scenarios.
+	// The part of a deviation from the mean that lasts is minPersistence, plus correlationWeight
+	// times the correlation of the samples. Both are close to a fit to the published scenarios.
 	minPersistence, correlationWeight = 0.5, 0.55
-	// A burst of half an hour is burstPerProfileStep times as high as its trace in the daily profile.
+	// A burst of half an hour is burstPerProfileStep times as high as its trace in the daily
+	// profile.
 	burstPerProfileStep = 5
 	// A swing that is notablePerLarge times smaller than a large one still counts, if it is also
-	// burstyRatio times the usual load.
-	notablePerLarge, burstyRatio = 3, 1.5
+	// burstyRatio times the base load.
+	notablePerLarge, burstyRatio = 3, 0.7
 	// dailyShare is a little more than the part of a new load that the profile takes up in one day.
 	dailyShare = 0.45
 	// A load that is in confirmingSamples samples in a row, about ten hours, is no burst.
@@ -45,19 +46,60 @@ func (t *series) decodeSamples(to *[Points]float32) (s sampleStats) {
 	return s
 }
 
-// lastingLoad returns the mean load that is expected over the coming hours. isStep means that the
-// load has a new level, about which the samples say little.
-func (t *series) lastingLoad(now int64, s sampleStats, large float32) (expected float32, isStep bool) {
+// expectation is what a series is expected to do over the coming hours.
+type expectation struct {
+	mean float32
+	// scale is the factor for the deviations of the samples from their mean.
+	scale float32
+	// burst is the highest load of a series with large swings, or 0.
+	burst float32
+}
+
+// expect tells large swings that pass from steps that last, and both from ordinary changes.
+func (t *series) expect(now int64, s sampleStats, large float32) expectation {
 	current, usual, notable := t.current.float(), t.profileMean(), large/notablePerLarge
-	if swing := t.usualSwing(now, s.peak, notable); swing > min(large, notable+burstyRatio*usual) {
+	var swing float32
+	base := t.baseLoad()
+	if max(s.peak, current)-base > notable {
+		swing = max(t.usualSwing(now, s.peak), t.sampledSwing(now))
+	}
+	if swing > min(large, notable+burstyRatio*base) {
 		// Only what lies far beyond the usual swing lasts, or what has lasted for hours.
-		return max(min(usual, current+2*swing), current-2*swing, t.sustainedLoad(now)), false
+		reach := 2 * max(swing, s.peak-usual, large)
+		mean := max(min(usual, current+reach), current-reach, t.sustainedLoad(now))
+		return expectation{mean: mean, scale: s.scaleFor(mean, 1), burst: usual + min(swing, max(large, s.peak-usual))}
 	}
 	if gap := current - s.mean; max(gap, -gap) > large {
-		return current, true
+		return expectation{mean: current} // the samples say little about the new level
 	}
 	mean := (s.mean + usual) / 2
-	return mean + (current-mean)*min(1, minPersistence+correlationWeight*s.correlation), false
+	mean += (current - mean) * min(1, minPersistence+correlationWeight*s.correlation)
+	return expectation{mean: mean, scale: s.scaleFor(mean, peakMargin)}
+}
+
+// scaleFor returns the factor that takes the samples to another mean, as far as their peak grows by
+// at most the factor margin.
+func (s sampleStats) scaleFor(mean, margin float32) float32 {
+	if s.peak <= s.mean {
+		return 1
+	}
+	return min(maxScale, mean/s.mean, (margin*max(s.peak, mean)-mean)/(s.peak-s.mean))
+}
+
+// baseLoad returns the load of the quietest hour of the day.
+func (t *series) baseLoad() float32 { return slices.Min(t.profile[:]).float() }
+
+// sampledSwing returns the most by which two samples each exceed both of their neighbours. A single
+// peak is no habit.
+func (t *series) sampledSwing(now int64) (swing float32) {
+	last := lastSampleBefore(now)
+	var highest float32
+	at := func(back int64) float32 { return t.samples[floorMod(last-back, numSamples)].float() }
+	for back := int64(1); back < numSamples-1; back++ {
+		rise := at(back) - max(at(back-1), at(back+1))
+		highest, swing = max(highest, rise), max(swing, min(highest, rise))
+	}
+	return swing
 }
 
 func (t *series) profileMean() (mean float32) {
@@ -67,13 +109,10 @@ func (t *series) profileMean() (mean float32) {
 	return mean / hoursPerDay
 }
 
-// usualSwing estimates how far the load goes from its usual level and comes back. It reads the daily
-// profile, because the samples miss most bursts. A step has only a rise or a fall, and so no swing.
-// Swings below atLeast may be returned as 0.
-func (t *series) usualSwing(now int64, peak, atLeast float32) float32 {
-	if burstPerProfileStep*slices.Max(t.profile[:]).float() <= atLeast {
-		return 0
-	}
+// usualSwing estimates how far the load goes from its usual level and comes back. It reads the
+// daily profile, because the samples miss most bursts. A step has only a rise or a fall, and so no
+// swing.
+func (t *series) usualSwing(now int64, peak float32) float32 {
 	var rise, fall float32
 	previous := t.dailyProfileAt(now + hour)
 	for ahead := int64(2); ahead < hoursPerDay; ahead++ { // from the oldest hour to the latest

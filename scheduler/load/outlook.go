@@ -17,7 +17,11 @@ const (
 // Outlook is a vector of likely loads for a region: its historical samples, rescaled to the
 // currently expected load, followed by forecasts for the next two hours. Each index refers to the
 // same time in all regions, so summing outlooks reveals coinciding peaks.
-type Outlook struct{ Write, Read [Points]float32 }
+type Outlook struct {
+	Write, Read [Points]float32
+	// Burst is the load at the height of large bursts, or 0. The samples may have missed them.
+	Burst Load
+}
 
 // Outlook fills o with the region's likely loads as of now. For an empty history, all values are
 // zero.
@@ -25,8 +29,9 @@ func (h *History) Outlook(now int64, o *Outlook) {
 	h.LastingOutlook(now, Load{Write: math.MaxFloat32, Read: math.MaxFloat32}, o)
 }
 
-// LastingOutlook is Outlook, but examines changes of the load that are larger than large. Those that
-// usually pass, such as bursts and daily jobs, show only in the forecasts. Others count in full.
+// LastingOutlook is Outlook, but examines changes of the load that are larger than large. Those
+// that usually pass, such as bursts and daily jobs, show only in the forecasts. Others count in
+// full.
 func (h *History) LastingOutlook(now int64, large Load, o *Outlook) {
 	if !h.HasObservations() {
 		*o = Outlook{}
@@ -34,30 +39,23 @@ func (h *History) LastingOutlook(now int64, large Load, o *Outlook) {
 	}
 	// The daily profile of a single region is noisy, so it counts only if it predicts better.
 	seasonalWeight := max(0, 2*h.errors.profileWeight(Hour)-1)
-	h.write.fillOutlook(now, seasonalWeight, large.Write, &o.Write)
-	h.read.fillOutlook(now, seasonalWeight, large.Read, &o.Read)
+	o.Burst.Write = h.write.fillOutlook(now, seasonalWeight, large.Write, &o.Write)
+	o.Burst.Read = h.read.fillOutlook(now, seasonalWeight, large.Read, &o.Read)
 }
 
-func (t *series) fillOutlook(now int64, seasonalWeight, large float32, to *[Points]float32) {
+func (t *series) fillOutlook(now int64, seasonalWeight, large float32, to *[Points]float32) (burst float32) {
 	samples := t.decodeSamples(to)
-	current, mean, peak := t.current.float(), samples.mean, samples.peak
+	current, mean := t.current.float(), samples.mean
 	for i := range ForecastPoints {
 		targetTime := now + int64(i)*forecastStep + forecastStep/2
 		to[numSamples+i] = t.blendForecasts(current, now, targetTime, mean, forecastPointDecays[i], seasonalWeight)
 	}
-	expected, isStep := t.lastingLoad(now, samples, large)
-	// Adjust the samples so that their mean equals the expected load. Multiply them as long as their
-	// peak stays near a load that has occurred, and add the rest as an offset.
-	scale := float32(1)
-	if isStep {
-		scale = 0
-	} else if peak > mean {
-		scale = max(0, min(maxScale, expected/mean, (peakMargin*max(peak, expected)-expected)/(peak-mean)))
-	}
-	rest := expected - mean*scale
+	expected := t.expect(now, samples, large)
+	rest := expected.mean - mean*expected.scale
 	for i := range numSamples {
-		to[i] = to[i]*scale + rest
+		to[i] = to[i]*expected.scale + rest
 	}
+	return expected.burst
 }
 
 // forecastPointDecays holds, for each forecast point, the fraction of the current deviation from

@@ -78,6 +78,7 @@ func (p *platform) follow(at int64, heartbeats []heartbeat.NodeStatus) {
 			p.advisor.Observe(now, nodes)
 		} else if d := p.advisor.Round(now, nodes, copies); d != nil {
 			p.accept(d)
+			p.scaling = append(p.scaling, describeScaling(at, d))
 		}
 	}
 	for _, job := range p.jobs {
@@ -215,4 +216,12 @@ func (p *platform) replicasOn(id metasrv.NodeID) iter.Seq[capacity.SimulatedRepl
 			}
 		}
 	}
+}
+
+func describeScaling(at int64, d *metasrvpb.Decision) string {
+	outcome := "followed"
+	if d.State == metasrvpb.DecisionState_DECISION_STATE_REJECTED {
+		outcome = "had no spare node for"
+	}
+	return fmt.Sprintf("At second %d, the platform %s this advice: %s", at, outcome, d.Reason)
 }

@@ -23,6 +23,8 @@ type Result struct {
 	SetBack string
 	// Violations[i] is the number of regions that violate Scenario.Rules[i] at the end of the run.
 	Violations []int
+	// Scaling describes each decision of the policy capacity, and whether it could be followed.
+	Scaling []string
 }
 
 // Play simulates s with the given policy, which sees the cluster state without measurement noise. A
@@ -61,6 +63,7 @@ type simulation struct {
 	histories *historyRecorder
 	collector statsCollector
 	log       []Entry
+	scaling   []string
 }
 
 func newSimulation(s *Scenario) *simulation {
@@ -85,7 +88,7 @@ func (p *simulation) run(policy Policy, observe func(at int64)) *Result {
 		p.step(at)
 	}
 	p.collector.LostRegions, p.collector.ShortRegions = p.countLosses()
-	return &Result{Figures: p.collector.stats(s), Log: p.log, Utilisation: p.collector.utilisation, Violations: p.countViolations()}
+	return &Result{Figures: p.collector.stats(s), Log: p.log, Utilisation: p.collector.utilisation, Violations: p.countViolations(), Scaling: p.scaling}
 }
 
 // warmUpStep returns the length of the warm-up step that begins at the given time.

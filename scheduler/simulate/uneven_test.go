@@ -89,26 +89,38 @@ func TestRegionIsSplitForSmallNodes(t *testing.T) {
 	}
 }
 
-// Four regions are read in bursts of 30 minutes, each 60 % of a node, about every 3 hours.
+// Four regions have bursts about every 3 hours, each a large part of a node.
 func TestBurstsDoNotShuffleOtherTenants(t *testing.T) {
 	suite.Simulation(t)
-	s := emptyCluster(8, 2*oneDay, 2*oneDay)
-	for i := range 160 {
-		s.Regions = append(s.Regions, Region{Table: i / 20, MB: 10000, Replicas: evenPair(i, 0, 8), Write: flatLoad(10), Read: flatLoad(4)})
-	}
-	for i, period := range []int{173, 199, 223, 251} {
-		name := fmt.Sprint("burst", i)
-		s.Series[name] = pulse(60, period, 100, 130, 0)
-		s.Regions = append(s.Regions, Region{Table: 10, MB: 10000, Replicas: []int{2 * i, 2*i + 1}, Read: []Part{{Series: name, Scale: 600}}})
-	}
-	moves, back := movesWhere(balanced(s), func(e Entry) bool { return e.Region < 160 }), 0
-	for i, m := range moves {
-		if slices.ContainsFunc(moves[:i], func(e Entry) bool { return e.Region == m.Region && e.From == m.To && m.At-e.At < oneDay }) {
-			back++
-		}
-	}
-	if len(moves) >= 160 || back >= 16 {
-		t.Errorf("the other tenants' replicas moved %d times, %d times back within a day; want fewer than 160 and 16", len(moves), back)
+	for name, bursts := range map[string]struct {
+		minutes             int
+		reads, writes, idle float64
+	}{
+		"half an hour":   {minutes: 30, reads: 600},
+		"ten minutes":    {minutes: 10, reads: 600},
+		"an hour":        {minutes: 60, reads: 600},
+		"writes":         {minutes: 30, writes: 400},
+		"on a base load": {minutes: 30, reads: 600, idle: 0.25},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := emptyCluster(8, 2*oneDay, 2*oneDay)
+			for i := range 160 {
+				s.Regions = append(s.Regions, Region{Table: i / 20, MB: 10000, Replicas: evenPair(i, 0, 8), Write: flatLoad(10), Read: flatLoad(4)})
+			}
+			for i, period := range []int{173, 199, 223, 251} {
+				series := fmt.Sprint("burst", i)
+				s.Series[series] = pulse(60, period, 100, 100+bursts.minutes, bursts.idle)
+				s.Regions = append(s.Regions, Region{
+					Table: 10, MB: 10000, Replicas: []int{2 * i, 2*i + 1},
+					Read: []Part{{Series: series, Scale: bursts.reads}}, Write: []Part{{Series: series, Scale: bursts.writes}},
+				})
+			}
+			r := balanced(s)
+			checkThresholds(t,
+				threshold{"moves", float64(r.Moves), 159}, threshold{"undone moves", float64(r.Undone), 15},
+				threshold{"p99 of the busiest node", r.PeakP99, 1.05 * Play(s, nil).PeakP99},
+			)
+		})
 	}
 }
 
