@@ -40,7 +40,6 @@ type busyFleet struct {
 
 func withBusyFleet(t *testing.T, test func(*testing.T, *busyFleet)) {
 	t.Helper()
-	suite.Simulation(t)
 	synctest.Test(t, func(t *testing.T) {
 		defer debug.SetGCPercent(debug.SetGCPercent(400))
 		f := newEmptyFleet(t)
@@ -131,6 +130,7 @@ func (f *busyFleet) serve(d time.Duration) {
 }
 
 func TestFleetServesATripledLoad(t *testing.T) {
+	suite.Simulation(t)
 	withBusyFleet(t, func(_ *testing.T, f *busyFleet) {
 		f.addsOne = true
 		f.startRing(4)
@@ -140,6 +140,7 @@ func TestFleetServesATripledLoad(t *testing.T) {
 }
 
 func TestFortyDatanodesGetAllTheyNeedAtOnce(t *testing.T) {
+	suite.Simulation(t)
 	withBusyFleet(t, func(t *testing.T, f *busyFleet) {
 		f.balancing.run = func(context.Context) {}
 		f.startRing(40)
@@ -152,6 +153,7 @@ func TestFortyDatanodesGetAllTheyNeedAtOnce(t *testing.T) {
 
 // The small zone is asked for 120 % at a mean of 72 %.
 func TestFleetGrowsInItsFullZone(t *testing.T) {
+	suite.Simulation(t)
 	withBusyFleet(t, func(t *testing.T, f *busyFleet) {
 		f.start(4, "a")
 		f.start(4, "b")
@@ -168,6 +170,7 @@ func TestFleetGrowsInItsFullZone(t *testing.T) {
 
 // Six datanodes have 8 replicas of 52 %, so that each placement overloads two datanodes.
 func TestFleetEndsAnOverloadOfBusyReplicas(t *testing.T) {
+	suite.Simulation(t)
 	for _, splits := range []metasrvpb.PolicyMode{modeOff, modeAuto} {
 		withBusyFleet(t, func(t *testing.T, f *busyFleet) {
 			f.SequentialNumbers = true
