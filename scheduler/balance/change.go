@@ -1,6 +1,7 @@
 package balance
 
 import (
+	"math"
 	"slices"
 
 	"github.com/metasrv/metasrv/scheduler/load"
@@ -69,7 +70,9 @@ func (p *plan) listCandidates() {
 func (p *plan) sampleRegions() (first, step int) {
 	near := min(len(p.cluster.Regions), int(float32(len(p.hotAndColdNodes))*p.meanReplicas))
 	step = 1 + near/maxExaminedRegions
-	return p.newRandom().IntN(step), step
+	// Multiples of the golden ratio soon reach every index, at any interval between plans.
+	_, fraction := math.Modf(math.Abs(float64(p.now/deferredPlanInterval)) * math.Phi)
+	return int(fraction * float64(step)), step
 }
 
 // isCandidateRegion reports whether a region may change now, and has a replica on a node in
