@@ -39,7 +39,10 @@ func (b *balancer) addLatestLoads(m *roundState, c *clusterModel, loadHistory hi
 		r.Latest = &load.Load{Write: latest.Write, Read: latest.Read}
 		low, high, _ := loadHistory.LoadRange(id, m.now.Add(-b.window*3/2), m.now)
 		current := r.History.Current()
-		level := load.Load{Write: levelAfterStep(current.Write, low.Write, high.Write, large.Write), Read: levelAfterStep(current.Read, low.Read, high.Read, large.Read)}
+		level := load.Load{
+			Write: levelAfterStep(current.Write, low.Write, high.Write, large.Write),
+			Read:  levelAfterStep(current.Read, low.Read, high.Read, large.Read),
+		}
 		if level != current {
 			updated := *r.History
 			updated.SetCurrentLoad(level)

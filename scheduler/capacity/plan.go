@@ -80,7 +80,9 @@ func (l *Loop) refreshDecision(ctx context.Context, settings decision.Settings, 
 
 // reasonToWithholdAdvice returns why advice must not be given, or "". It may lower the number of
 // datanodes to add.
-func (l *Loop) reasonToWithholdAdvice(ctx context.Context, settings decision.Settings, a *Advice, earlier []*metasrvpb.Decision, now time.Time) (string, error) {
+func (l *Loop) reasonToWithholdAdvice(
+	ctx context.Context, settings decision.Settings, a *Advice, earlier []*metasrvpb.Decision, now time.Time,
+) (string, error) {
 	if a.Kind != kindRemove {
 		return l.lastSample.limitGrowth(a, settings, earlier, now), nil
 	}

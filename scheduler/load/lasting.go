@@ -90,7 +90,7 @@ func (s sampleStats) scaleFor(mean, margin float32) float32 {
 func (t *series) baseLoad() float32 { return slices.Min(t.profile[:]).float() }
 
 // sampledSwing returns the most by which two samples each exceed both of their neighbours. A single
-// peak is no habit.
+// peak may be an outlier.
 func (t *series) sampledSwing(now int64) (swing float32) {
 	last := lastSampleBefore(now)
 	var highest float32
