@@ -76,6 +76,16 @@ func (b *tableBucket) admit(units uint64) error {
 	return &ThrottledError{Option: b.option, Limit: b.tableLimit, RetryAfter: max(wait, minRetryAfter)}
 }
 
+func (b *tableBucket) countUnsent(requests uint32) {
+	if b == nil || requests == 0 {
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.refused += uint64(requests)
+	b.unsized += uint64(requests)
+}
+
 // charge adds to the cost of an admitted request.
 func (b *tableBucket) charge(units uint64) {
 	if b == nil {

@@ -64,6 +64,16 @@ func (l *TableLimiter) ChargeWrite(region metasrv.RegionID, bytes int) {
 	l.current()[region.Table()].writes.charge(bytesToUnits(bytes, writeUnitBytes))
 }
 
+// CountUnsentReads adds the Route.unsent_requests of a read to the demand, as refused requests.
+func (l *TableLimiter) CountUnsentReads(region metasrv.RegionID, requests uint32) {
+	l.current()[region.Table()].reads.countUnsent(requests)
+}
+
+// CountUnsentWrites is CountUnsentReads for a write.
+func (l *TableLimiter) CountUnsentWrites(region metasrv.RegionID, requests uint32) {
+	l.current()[region.Table()].writes.countUnsent(requests)
+}
+
 // CountRefusedRead is for a frontend that refuses a read of a throttled table without asking a
 // datanode. The refusal shows in the table's metrics as one capacity unit, and changes no share.
 func (l *TableLimiter) CountRefusedRead(table metasrv.TableID) {

@@ -18,7 +18,19 @@ func Unthrottled(ctx context.Context) context.Context {
 // AdmitWrite charges a write to the limit of its table, or returns a client.ThrottledError. It is
 // for engines that run several requests as one Write, with an Unthrottled context.
 func (n *Node[R]) AdmitWrite(route *Route, bytes int) error {
-	return n.limiterFor(route).AdmitWrite(metasrv.RegionID(route.GetRegionId()), bytes)
+	return admitWrite(n.limiterFor(route), route, bytes)
+}
+
+func admitWrite(limiter *client.TableLimiter, route *Route, bytes int) error {
+	region := metasrv.RegionID(route.GetRegionId())
+	limiter.CountUnsentWrites(region, route.GetUnsentRequests())
+	return limiter.AdmitWrite(region, bytes)
+}
+
+func admitRead(limiter *client.TableLimiter, route *Route) error {
+	region := metasrv.RegionID(route.GetRegionId())
+	limiter.CountUnsentReads(region, route.GetUnsentRequests())
+	return limiter.AdmitRead(region)
 }
 
 // limiterFor returns nil for an outdated route. Such a request fails anyway, and its sender must

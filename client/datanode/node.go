@@ -255,7 +255,7 @@ func (n *Node[R]) Write(ctx context.Context, route *Route, store func(r R, epoch
 		limiter = n.limiterFor(route)
 	}
 	region := metasrv.RegionID(route.GetRegionId())
-	if err := limiter.AdmitWrite(region, 0); err != nil {
+	if err := admitWrite(limiter, route, 0); err != nil {
 		return err
 	}
 	return n.manager.Write(ctx, route, func(a Append) error {
@@ -271,7 +271,7 @@ func (n *Node[R]) Write(ctx context.Context, route *Route, store func(r R, epoch
 // and may run beside writes. It may use the whole local log, because Read then waits for the
 // followers. Send the result only if Read returns nil. It may return a client.ThrottledError.
 func (n *Node[R]) Read(ctx context.Context, route *Route, read func(r R) (bytes int, err error)) error {
-	if err := n.limiterFor(route).AdmitRead(metasrv.RegionID(route.GetRegionId())); err != nil {
+	if err := admitRead(n.limiterFor(route), route); err != nil {
 		return err
 	}
 	return n.manager.Read(ctx, route, func() error {

@@ -90,7 +90,7 @@ func (n *Node[R]) LookupInSync(route *Route) (r R, err error) {
 	if !inSync || s.isSealed() || s.Epoch < route.GetLeaderEpoch() {
 		return r, s.invalidRoute("the replica on this datanode may lack writes")
 	}
-	if err := n.limiter.AdmitRead(s.Region); err != nil {
+	if err := admitRead(n.limiter, route); err != nil {
 		return r, err
 	}
 	return n.Lookup(route)

@@ -28,6 +28,8 @@ type Client struct {
 	nodes    *conns.Pool
 	writes   *callstream.Client
 	clocks   *nodeClocks
+
+	readThrottle, writeThrottle *throttle
 }
 
 // NewClient returns a Client. options apply to the connections to datanodes.
@@ -46,7 +48,8 @@ func newClient(cfg client.Config, options []grpc.DialOption, streamWrites bool) 
 	}
 	return &Client{
 		metasrv: c, frontend: frontend.NewWithConfig(c, frontend.Config{Pinger: nodes}), nodes: nodes, clocks: &nodeClocks{},
-		writes: callstream.NewClient(datanodepb.Datanode_Write_FullMethodName, streamMethod, sendTimeout),
+		writes:       callstream.NewClient(datanodepb.Datanode_Write_FullMethodName, streamMethod, sendTimeout),
+		readThrottle: &throttle{}, writeThrottle: &throttle{},
 	}, nil
 }
 
@@ -102,7 +105,7 @@ func (c *Client) WriteWithSchema(ctx context.Context, table, key string, encode 
 	ctx, cancel := context.WithTimeout(ctx, writeids.Lifetime/2)
 	defer cancel()
 	id, stamps := []byte(rand.Text()), writeStamps{clocks: c.clocks, began: time.Now()}
-	err = c.do(ctx, table, key, encode, func(ctx context.Context, conn *grpc.ClientConn, route *datanode.Route, value []byte) error {
+	err = c.do(ctx, c.writeThrottle, table, key, encode, func(ctx context.Context, conn *grpc.ClientConn, route *datanode.Route, value []byte) error {
 		if err := checkSize(len(key) + len(value)); err != nil {
 			return err
 		}
@@ -122,7 +125,8 @@ func (c *Client) Read(ctx context.Context, table, key string, query []byte) (val
 
 // ReadWithSchema is like Read, with the guarantee of WriteWithSchema.
 func (c *Client) ReadWithSchema(ctx context.Context, table, key string, encode Encoder) (value []byte, err error) {
-	err = c.do(frontend.AsRead(ctx), table, key, encode, func(ctx context.Context, conn *grpc.ClientConn, route *datanode.Route, query []byte) error {
+	ctx = frontend.AsRead(ctx)
+	err = c.do(ctx, c.readThrottle, table, key, encode, func(ctx context.Context, conn *grpc.ClientConn, route *datanode.Route, query []byte) error {
 		resp, err := datanodepb.NewDatanodeClient(conn).Read(ctx, &datanodepb.ReadRequest{Route: route, Key: []byte(key), Query: query})
 		value = resp.GetValue()
 		return err
@@ -139,7 +143,7 @@ const followerTimeout = time.Second
 func (c *Client) ReadFromFollower(ctx context.Context, table, key string, query []byte) (value []byte, err error) {
 	limited, cancel := context.WithTimeout(ctx, followerTimeout)
 	defer cancel()
-	err = c.frontend.TryFollower(limited, frontend.TableName(table), frontend.Key(key), c.sender(fixed(query),
+	err = c.frontend.TryFollower(limited, frontend.TableName(table), frontend.Key(key), c.sender(c.readThrottle, fixed(query),
 		func(ctx context.Context, conn *grpc.ClientConn, route *datanode.Route, query []byte) error {
 			resp, err := datanodepb.NewDatanodeClient(conn).Read(ctx, &datanodepb.ReadRequest{Route: route, Key: []byte(key), Query: query, AllowFollower: true})
 			value = resp.GetValue()
@@ -154,12 +158,15 @@ func (c *Client) ReadFromFollower(ctx context.Context, table, key string, query 
 // nodeCall is one attempt of a request, with the result of its Encoder.
 type nodeCall func(ctx context.Context, conn *grpc.ClientConn, route *datanode.Route, data []byte) error
 
-func (c *Client) do(ctx context.Context, table, key string, encode Encoder, call nodeCall) error {
-	return c.frontend.DoWithSchema(ctx, frontend.TableName(table), frontend.Key(key), c.sender(encode, call))
+func (c *Client) do(ctx context.Context, t *throttle, table, key string, encode Encoder, call nodeCall) error {
+	return c.frontend.DoWithSchema(ctx, frontend.TableName(table), frontend.Key(key), c.sender(t, encode, call))
 }
 
-func (c *Client) sender(encode Encoder, call nodeCall) frontend.SchemaSender {
+func (c *Client) sender(t *throttle, encode Encoder, call nodeCall) frontend.SchemaSender {
 	return func(ctx context.Context, to *metasrvpb.Peer, route *datanode.Route, s *metasrvpb.TableSchema) error {
+		if err := t.admit(route); err != nil {
+			return err
+		}
 		data, err := encode(s)
 		if err != nil {
 			return metasrv.ErrInvalidArgument.With("%v", err)
@@ -172,6 +179,7 @@ func (c *Client) sender(encode Encoder, call nodeCall) frontend.SchemaSender {
 			return nil
 		}
 		if throttled, ok := client.AsThrottled(err); ok {
+			t.backOff(route, throttled)
 			return throttled
 		}
 		for _, known := range []*metasrv.Error{ErrRefused, ErrResultLost, metasrv.ErrNodeLacksAbility} {

@@ -148,7 +148,7 @@ func (s *tableScan) fetch(ctx context.Context, c *regionCursor) error {
 		return err
 	}
 	for {
-		err := s.c.frontend.DoInRegion(ctx, s.table, c.region, s.c.sender(fixed(nil), read))
+		err := s.c.frontend.DoInRegion(ctx, s.table, c.region, s.c.sender(s.c.readThrottle, fixed(nil), read))
 		if throttled, ok := client.AsThrottled(err); !ok || !throttled.Wait(ctx) {
 			return err
 		}

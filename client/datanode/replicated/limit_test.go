@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -61,8 +62,63 @@ func TestLimitCountsEachWriteOnce(t *testing.T) {
 		for _, n := range c.nodes {
 			counted += c.metric(n, "request_duration_seconds", "write", "throttled")
 		}
-		if counted != refused {
+		if counted == 0 || counted > refused {
 			t.Errorf("the datanodes have refused %d attempts for %d refusals", counted, refused)
+		}
+	})
+}
+
+func TestThrottledClientSparesTheDatanode(t *testing.T) {
+	simulate(t, 1, func(t *testing.T, c *cluster) {
+		const limit, rate, seconds = 2, 100, 8
+		c.setLimit(schema.OptionMaxWCUs, limit)
+		c.setLimit(schema.OptionMaxRCUs, limit)
+		var clients sync.WaitGroup
+		for _, request := range []func(context.Context, string, string, []byte) ([]byte, error){c.Write, c.Read} {
+			clients.Go(func() {
+				for range rate * seconds {
+					time.Sleep(time.Second / rate)
+					_, err := request(t.Context(), "t", "k", nil)
+					if e, ok := client.AsThrottled(err); err != nil && (!ok || e.Limit != limit || e.RetryAfter <= 0) {
+						t.Errorf("a request fails with %v", err)
+					}
+				}
+			})
+		}
+		clients.Wait()
+
+		table := uint64(c.firstRegion("t").Table())
+		stats, err := c.Metasrv().Cluster().GetTableStats(t.Context(), &metasrvpb.GetTableStatsRequest{TableIds: []uint64{table}})
+		c.must(err)
+		leader, _ := c.rolesOfFirstRegion()
+		for kind, usage := range map[string]*metasrvpb.LimitStats{"write": stats.Tables[0].WriteLimit, "read": stats.Tables[0].ReadLimit} {
+			if n := c.metric(leader, "request_duration_seconds", kind, "throttled"); n == 0 || n > rate*seconds/5 {
+				t.Errorf("the datanode has refused %d of %d %ss", n, rate*seconds, kind)
+			}
+			if demand := usage.GetServed() + usage.GetRefused(); demand < 0.85*rate || demand > 1.15*rate {
+				t.Errorf("metasrv counts %.0f %ss a second, want %d", demand, kind, rate)
+			}
+		}
+	})
+}
+
+func TestBackoffCoversOneTableOnOneNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		routeTo := func(table metasrv.TableID, region uint32, node uint64) *datanode.Route {
+			return &datanode.Route{RegionId: uint64(metasrv.NewRegionID(table, region)), NodeId: node}
+		}
+		var writes throttle
+		writes.backOff(routeTo(1, 0, 1), &client.ThrottledError{RetryAfter: time.Minute})
+		if err := errors.Join(writes.admit(routeTo(2, 0, 1)), writes.admit(routeTo(1, 0, 2))); err != nil {
+			t.Errorf("another table or node: %v", err)
+		}
+		route := routeTo(1, 1, 1)
+		if err := writes.admit(route); !errors.Is(err, client.ErrThrottled) {
+			t.Errorf("another region of the table: %v", err)
+		}
+		time.Sleep(maxBackoff)
+		if err := writes.admit(route); err != nil || route.UnsentRequests != 1 {
+			t.Errorf("after the backoff: %v, with %d unsent requests", err, route.UnsentRequests)
 		}
 	})
 }

@@ -44,9 +44,12 @@ type Route struct {
 	// From a verified region leader: a follower with this entry has all acknowledged writes.
 	VerifiedSequence *uint64 `protobuf:"varint,10,opt,name=verified_sequence,json=verifiedSequence,proto3,oneof" json:"verified_sequence,omitempty"`
 	// From a region leader: writes wait for this follower, so a long request is no copy.
-	Awaited       bool `protobuf:"varint,11,opt,name=awaited,proto3" json:"awaited,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Awaited bool `protobuf:"varint,11,opt,name=awaited,proto3" json:"awaited,omitempty"`
+	// From a frontend: how many requests of this kind for the table it has refused by itself, because
+	// this node had throttled an earlier one. They count as demand.
+	UnsentRequests uint32 `protobuf:"varint,12,opt,name=unsent_requests,json=unsentRequests,proto3" json:"unsent_requests,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Route) Reset() {
@@ -154,6 +157,13 @@ func (x *Route) GetAwaited() bool {
 		return x.Awaited
 	}
 	return false
+}
+
+func (x *Route) GetUnsentRequests() uint32 {
+	if x != nil {
+		return x.UnsentRequests
+	}
+	return 0
 }
 
 // Ack is a follower's response to its region leader.
@@ -904,7 +914,7 @@ var File_metasrv_datanode_v1_datanode_proto protoreflect.FileDescriptor
 
 const file_metasrv_datanode_v1_datanode_proto_rawDesc = "" +
 	"\n" +
-	"\"metasrv/datanode/v1/datanode.proto\x12\x13metasrv.datanode.v1\x1a\x15metasrv/v1/fork.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x16metasrv/v1/table.proto\"\xb7\x03\n" +
+	"\"metasrv/datanode/v1/datanode.proto\x12\x13metasrv.datanode.v1\x1a\x15metasrv/v1/fork.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x16metasrv/v1/table.proto\"\xe0\x03\n" +
 	"\x05Route\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -919,7 +929,8 @@ const file_metasrv_datanode_v1_datanode_proto_rawDesc = "" +
 	"\x05forks\x18\t \x03(\v2\x10.metasrv.v1.ForkR\x05forks\x120\n" +
 	"\x11verified_sequence\x18\n" +
 	" \x01(\x04H\x01R\x10verifiedSequence\x88\x01\x01\x12\x18\n" +
-	"\aawaited\x18\v \x01(\bR\aawaitedB\x0f\n" +
+	"\aawaited\x18\v \x01(\bR\aawaited\x12'\n" +
+	"\x0funsent_requests\x18\f \x01(\rR\x0eunsentRequestsB\x0f\n" +
 	"\r_log_sequenceB\x14\n" +
 	"\x12_verified_sequence\"\x8e\x01\n" +
 	"\x03Ack\x12\x1b\n" +
