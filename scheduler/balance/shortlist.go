@@ -12,6 +12,8 @@ type shortlist[T any] struct {
 	changes []shortlistEntry[T]
 	// minGain is, for each node, the gain that a change must exceed to enter the list.
 	minGain []float32
+	// kept is the number of changes after the last trim.
+	kept int
 }
 
 type shortlistEntry[T any] struct {
@@ -32,7 +34,8 @@ func newShortlist[T any](nodes int) *shortlist[T] {
 func (s *shortlist[T]) wouldAccept(node int, gain float32) bool { return gain > s.minGain[node] }
 
 func (s *shortlist[T]) add(node int, gain float32, change *T) {
-	if s.changes = append(s.changes, shortlistEntry[T]{node, gain, change}); len(s.changes) >= 4*hotAndColdNodeLimit*maxCandidates {
+	s.changes = append(s.changes, shortlistEntry[T]{node, gain, change})
+	if len(s.changes) >= 2*max(s.kept, 2*hotAndColdNodeLimit*maxCandidates) {
 		s.trim()
 	}
 }
@@ -47,6 +50,7 @@ func (s *shortlist[T]) trim() {
 		}
 		return chosen[c.node] > maxCandidates
 	})
+	s.kept = len(s.changes)
 }
 
 // best returns the top maxCandidates changes of each node, sorted by descending gain.
