@@ -19,6 +19,7 @@ func largeCluster() *Cluster {
 			kinds[i].Observe(now+k*13*load.Window, load.Load{Write: r.Float32() / 4, Read: r.Float32() / 4})
 		}
 	}
+	c.Regions = make([]Region, 0, regions)
 	histories, replicas := make([]load.History, regions), make([]int, 2*regions)
 	for i := range regions {
 		histories[i] = kinds[r.IntN(len(kinds))]

@@ -10,7 +10,6 @@ import (
 // moveCandidate is a possible move of a replica to another node.
 type moveCandidate struct {
 	region, from int
-	delta        loadDelta
 	price        float32
 	// sourceGain is the decrease of the objective function when the replica leaves its node.
 	// targetCosts[i] is the increase when node plan.hotAndColdNodes[i] receives the replica,
@@ -21,6 +20,8 @@ type moveCandidate struct {
 	// there, minus price.
 	to   int
 	gain float32
+	// delta is large. It comes last, so that the other fields share a cache line.
+	delta loadDelta
 }
 
 // gainPerPrice returns the benefit-to-cost ratio by which moves are ranked. Concurrent copies are
@@ -30,11 +31,11 @@ func (m *moveCandidate) gainPerPrice() float32 { return m.gain / m.price }
 // leaderCandidate is a possible leader transfer to a follower.
 type leaderCandidate struct {
 	region, from, to int
+	// gain is the improvement of the objective function, minus the price of a leader transfer.
+	gain float32
 	// delta is the load that goes from the old leader to the new leader. It can be negative if
 	// followers serve reads.
 	delta loadDelta
-	// gain is the improvement of the objective function, minus the price of a leader transfer.
-	gain float32
 }
 
 // listCandidates lists the possible moves and leader transfers between the nodes in
@@ -91,19 +92,7 @@ func (p *plan) isCandidateRegion(region int, inFocus []bool) bool {
 	return near
 }
 
-func (p *plan) addMoveCandidate(to *shortlist[moveCandidate], region, replica int, o *load.Outlook) {
-	m := p.newMoveCandidate(region, replica, o)
-	if m.gain <= 0 || !to.wouldAccept(m.from, m.gain) {
-		return
-	}
-	listed := m
-	listed.targetCosts = slices.Clone(m.targetCosts)
-	to.add(m.from, m.gain, &listed)
-}
-
-// newMoveCandidate returns the candidate for moving the given replica. The result's targetCosts
-// slice aliases p.costBuffer, so clone it before the next call.
-func (p *plan) newMoveCandidate(region, replica int, o *load.Outlook) moveCandidate {
+func (p *plan) addMoveCandidate(all *shortlist[moveCandidate], region, replica int, o *load.Outlook) {
 	r := &p.cluster.Regions[region]
 	m := moveCandidate{region: region, from: r.Replicas[replica], price: p.movePrice(r), targetCosts: p.costBuffer}
 	m.delta = p.newLoadDelta(r, o, p.cluster.replicaShare(r, replica))
@@ -111,34 +100,36 @@ func (p *plan) newMoveCandidate(region, replica int, o *load.Outlook) moveCandid
 	for k, n := range p.hotAndColdNodes {
 		m.targetCosts[k] = m.delta.imbalanceCost(&p.nodes[n], 1)
 	}
-	m.chooseTarget(p)
-	return m
+	floor := max(0, all.minGain[m.from])
+	if m.chooseTarget(p, floor); m.gain > floor {
+		listed := m
+		listed.targetCosts = slices.Clone(m.targetCosts)
+		all.add(m.from, m.gain, &listed)
+	}
 }
 
-// updateGain recomputes m.gain and m.to after the load of nodes a and b has changed.
-func (m *moveCandidate) updateGain(p *plan, a, b int) {
-	if p.frozenRegions[m.region] {
-		return
-	}
+// updateGain recomputes m.gain and m.to after the load of nodes a and b has changed. targets has
+// their positions in p.hotAndColdNodes.
+func (m *moveCandidate) updateGain(p *plan, a, b int, targets []int) {
 	if m.from == a || m.from == b {
 		m.sourceGain = -m.delta.cost(&p.nodes[m.from], -1)
 	}
 	// The choice stands unless one of its nodes has changed, or a or b is now at least as good.
 	outdated := m.from == a || m.from == b || m.to == a || m.to == b
-	for k, n := range p.hotAndColdNodes {
-		if n == a || n == b {
-			m.targetCosts[k] = m.delta.imbalanceCost(&p.nodes[n], 1)
-			outdated = outdated || m.sourceGain-m.targetCosts[k]-m.price >= m.gain && p.mayMoveTo(&p.cluster.Regions[m.region], m.from, n)
-		}
+	for _, k := range targets {
+		n := p.hotAndColdNodes[k]
+		m.targetCosts[k] = m.delta.imbalanceCost(&p.nodes[n], 1)
+		outdated = outdated || m.sourceGain-m.targetCosts[k]-m.price >= m.gain && p.mayMoveTo(&p.cluster.Regions[m.region], m.from, n)
 	}
 	if outdated {
-		m.chooseTarget(p)
+		m.chooseTarget(p, 0)
 	}
 }
 
-// chooseTarget sets m.to to the node with the highest gain.
-func (m *moveCandidate) chooseTarget(p *plan) {
-	m.gain = 0
+// chooseTarget sets m.to to the node with the highest gain above floor. Without such a node, m.gain
+// is floor.
+func (m *moveCandidate) chooseTarget(p *plan, floor float32) {
+	m.gain = floor
 	for k, n := range p.hotAndColdNodes {
 		gain := m.sourceGain - m.targetCosts[k] - m.price
 		if gain <= m.gain || !p.mayMoveTo(&p.cluster.Regions[m.region], m.from, n) {
@@ -173,6 +164,7 @@ func (p *plan) addTransferCandidate(all *shortlist[leaderCandidate], region, to 
 	if inFocus[gives] {
 		node = gives
 	}
+	t.updateGain(p, max(0, all.minGain[node]))
 	if t.gain > -p.leaderTransferPrice() && all.wouldAccept(node, t.gain) {
 		listed := t
 		all.add(node, t.gain, &listed)
@@ -180,7 +172,7 @@ func (p *plan) addTransferCandidate(all *shortlist[leaderCandidate], region, to 
 }
 
 // transferCandidate returns the candidate for transferring the region's leadership to the given
-// node.
+// node, without its gain.
 func (p *plan) transferCandidate(region, to int) leaderCandidate {
 	var o load.Outlook
 	p.cluster.Regions[region].History.LastingOutlook(p.now, p.largeSwing, &o)
@@ -189,9 +181,7 @@ func (p *plan) transferCandidate(region, to int) leaderCandidate {
 
 func (p *plan) newTransferCandidate(region, to int, o *load.Outlook) leaderCandidate {
 	r := &p.cluster.Regions[region]
-	t := leaderCandidate{region: region, from: r.Replicas[0], to: to, delta: p.newLoadDelta(r, o, p.cluster.leadershipShare(r))}
-	t.updateGain(p, t.from, to)
-	return t
+	return leaderCandidate{region: region, from: r.Replicas[0], to: to, delta: p.newLoadDelta(r, o, p.cluster.leadershipShare(r))}
 }
 
 // movePrice returns the minimum gain that justifies moving a replica of r.
@@ -206,13 +196,11 @@ func (p *plan) movePrice(r *Region) float32 {
 // leaderTransferPrice returns the minimum gain that justifies a leader transfer.
 func (p *plan) leaderTransferPrice() float32 { return leaderTransferPrice / p.meanReplicas }
 
-// updateGain recomputes t.gain after the load of nodes a and b has changed.
-func (t *leaderCandidate) updateGain(p *plan, a, b int) {
-	if t.from == a || t.from == b || t.to == a || t.to == b {
-		t.gain = -p.loadShiftCost(t.from, t.to, &t.delta) - p.leaderTransferPrice()
-		if t.gain > 0 && p.objectionTo(Lead, t.from, t.to, &t.delta, p.leaderTransferPrice()) != "" {
-			t.gain = 0
-		}
+// updateGain computes t.gain. An objection lowers a gain above floor to 0.
+func (t *leaderCandidate) updateGain(p *plan, floor float32) {
+	t.gain = -p.loadShiftCost(t.from, t.to, &t.delta) - p.leaderTransferPrice()
+	if t.gain > floor && p.objectionTo(Lead, t.from, t.to, &t.delta, p.leaderTransferPrice()) != "" {
+		t.gain = 0
 	}
 }
 

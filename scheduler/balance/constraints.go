@@ -18,18 +18,20 @@ func (c *Cluster) toPlacementCluster() *placement.Cluster {
 
 // toPlacementRegion converts r to a placement.Region whose Load is the load of the given replica.
 func (r *Region) toPlacementRegion(replica int) placement.Region {
+	return placement.Region{Rules: r.Rules, Abilities: r.Abilities, Replicas: r.Replicas, Size: r.MB, Reserved: r.Reserved, Load: r.throughput(replica)}
+}
+
+// throughput returns the current load of the given replica.
+func (r *Region) throughput(replica int) placement.Throughput {
 	now := r.History.Current()
-	return placement.Region{
-		Rules: r.Rules, Abilities: r.Abilities, Replicas: r.Replicas, Size: r.MB, Reserved: r.Reserved,
-		Load: placement.Throughput{RCUs: float64(now.Read) * r.ReadShare(replica), WCUs: float64(now.Write)},
-	}
+	return placement.Throughput{RCUs: float64(now.Read) * r.ReadShare(replica), WCUs: float64(now.Write)}
 }
 
 // addThroughput adds the reserved and used throughput of a replica to a node. With sign -1, it
 // subtracts them.
 func (p *plan) addThroughput(r *Region, replica, node int, sign float64) {
-	n, placed := &p.constraints.Nodes[node], r.toPlacementRegion(replica)
-	n.Reserved, n.Used = n.Reserved.Plus(sign, r.Reserved), n.Used.Plus(sign, r.Reserved.Max(placed.Load))
+	n := &p.constraints.Nodes[node]
+	n.Reserved, n.Used = n.Reserved.Plus(sign, r.Reserved), n.Used.Plus(sign, r.Reserved.Max(r.throughput(replica)))
 }
 
 // checkMove returns the constraints that a replica move would violate or fix.

@@ -63,12 +63,8 @@ func (p *plan) transferSurplusLeader(region int, gap float64, maxCost float32) {
 	leader, slow := &p.nodes[from], p.cluster.Nodes[from].isTooSlowToLead()
 	gap = max(gap, leaderImbalanceTolerance*leader.fairLeaderShare) + 0.01 // allow for rounding errors
 	for _, n := range r.Replicas[1:] {
-		// Transferring a leader also shifts its read load, so load balancing handles regions with
-		// reads. The exception is a transfer to a node that has just recovered.
-		returned := p.cluster.Nodes[n].Returned
-		byLoad := !p.idle && (returned == 0 || p.now-returned > p.limits.LeadRest) && (r.History.Current().Read > 0 || !r.History.HasObservations())
 		switch difference := leader.leaderSurplus() - p.nodes[n].leaderSurplus(); {
-		case !slow && (difference <= gap || byLoad && difference <= 1.5*leader.fairLeaderShare):
+		case !slow && (difference <= gap || difference <= 1.5*leader.fairLeaderShare && p.isLedByLoad(region, n)):
 		case p.inLeaderCooldown(r, n), !p.mayLead(r, n):
 		case !p.isBelowTransferLimit(from, n, maxLeaderTransfers):
 			p.deferred = p.deferred || p.nodes[from].leaderCountTransfers+p.nodes[n].leaderCountTransfers > 0
@@ -93,6 +89,13 @@ func (p *plan) transferSurplusLeader(region int, gap float64, maxCost float32) {
 	p.nodes[from].leaderCountTransfers++
 	p.nodes[to].leaderCountTransfers++
 	p.addTransferDecision(&t, PolicyBalance, why)
+}
+
+// isLedByLoad reports whether a leader transfer is left to load balancing, because it
+// shifts reads. The exception is a transfer to a node that has just recovered.
+func (p *plan) isLedByLoad(region, to int) bool {
+	returned := p.cluster.Nodes[to].Returned
+	return !p.idle && (returned == 0 || p.now-returned > p.limits.LeadRest) && p.mayHaveReads[region]
 }
 
 // mayLead reports whether balancing may transfer r's leadership to the given node.

@@ -38,18 +38,20 @@ func forecastMean(v *loadVector) float32 {
 	return mean(v[load.Points-load.ForecastPoints : load.Points])
 }
 
-// weightedLoad returns the load of a region, with its writes and reads multiplied by the given
-// factors.
-func (p *plan) weightedLoad(r *Region, o *load.Outlook, share load.Load) (v loadVector) {
-	var sum, peak float32
-	for k := range &o.Write {
-		v[k] = share.Write*o.Write[k] + share.Read*o.Read[k]
-	}
-	for _, l := range v[:load.Samples] {
+// weighLoad writes the load of a region to v, with its writes and reads multiplied by the given
+// factors. Of the sketch, it writes only the bucket of the region's table.
+func (p *plan) weighLoad(r *Region, o *load.Outlook, share load.Load, v *loadVector) {
+	var sum, peak, peakSquare float32
+	for k := range load.Samples {
+		l := share.Write*o.Write[k] + share.Read*o.Read[k]
+		v[k] = l
 		sum += l
-		if l*l > peak*peak {
-			peak = l
+		if l*l > peakSquare {
+			peak, peakSquare = l, l*l
 		}
+	}
+	for k := load.Samples; k < load.Points; k++ {
+		v[k] = share.Write*o.Write[k] + share.Read*o.Read[k]
 	}
 	// Small bursts average out. Large ones count in full, even if no sample has them together.
 	burst := peak - sum/load.Samples
@@ -57,14 +59,17 @@ func (p *plan) weightedLoad(r *Region, o *load.Outlook, share load.Load) (v load
 	if known := share.Write*o.Burst.Write + share.Read*o.Burst.Read; known*known > v[burstPoint]*v[burstPoint] {
 		v[burstPoint] = known
 	}
-	// Tables with consecutive numbers get different buckets. The sign comes from Fibonacci hashing.
+	// The sign comes from Fibonacci hashing.
 	hash := uint64(r.Table) * 0x9E3779B97F4A7C15
 	if hash>>63 == 0 {
 		sum = -sum
 	}
-	v[burstPoint+1+uint64(r.Table)%tableSketchBuckets] = sum / load.Samples
-	return v
+	v[r.sketchBucket()] = sum / load.Samples
 }
+
+// sketchBucket returns the index of r's table in a loadVector. Tables with consecutive numbers get
+// different buckets.
+func (r *Region) sketchBucket() uint64 { return burstPoint + 1 + uint64(r.Table)%tableSketchBuckets }
 
 // node is the state of a datanode during planning, including the effects of the decisions so far.
 type node struct {

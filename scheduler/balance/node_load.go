@@ -43,9 +43,10 @@ func (p *plan) computeNodeLoads() {
 		}
 	}
 	for i := range p.cluster.Regions {
-		if !p.frozenRegions[i] {
-			p.addRegionLoad(&p.cluster.Regions[i])
-			p.frozenRegions[i] = p.cluster.Regions[i].Fixed
+		if r := &p.cluster.Regions[i]; !p.frozenRegions[i] {
+			p.addRegionLoad(r)
+			p.frozenRegions[i] = r.Fixed
+			p.mayHaveReads[i] = r.History.Current().Read > 0 || !r.History.HasObservations()
 		}
 	}
 }
@@ -54,14 +55,17 @@ func (p *plan) computeNodeLoads() {
 func (p *plan) addRegionLoad(r *Region) {
 	var o load.Outlook
 	r.History.LastingOutlook(p.now, p.largeSwing, &o)
+	var v loadVector
+	bucket := r.sketchBucket()
 	for i, n := range r.Replicas {
 		share := p.cluster.replicaShare(r, i)
 		r.History.AddSamples(&p.nodes[n].past, share)
-		v := p.weightedLoad(r, &o, share)
+		p.weighLoad(r, &o, share, &v)
 		to := &p.nodes[n].load
-		for k, l := range &v {
+		for k, l := range v[:burstPoint+1] {
 			to[k] += l
 		}
+		to[bucket] += v[bucket]
 		p.nodes[n].latest += r.latestLoad(share)
 		if o.Burst != (load.Load{}) {
 			p.nodes[n].burst = max(p.nodes[n].burst, v[burstPoint]-mean(v[:load.Samples]))

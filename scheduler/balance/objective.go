@@ -102,7 +102,8 @@ type loadDelta struct {
 }
 
 func (p *plan) newLoadDelta(r *Region, o *load.Outlook, share load.Load) loadDelta {
-	d := loadDelta{share: share, history: r.History, latest: r.latestLoad(share), load: p.weightedLoad(r, o, share), weight: &p.weight}
+	d := loadDelta{share: share, history: r.History, latest: r.latestLoad(share), weight: &p.weight}
+	p.weighLoad(r, o, share, &d.load)
 	var largest float32
 	for i, x := range &d.load {
 		d.weighted[i] = p.weight[i] * x

@@ -16,6 +16,9 @@ type plan struct {
 	nodes   []node
 	// frozenRegions marks the regions that this plan must not change any further.
 	frozenRegions []bool
+	// mayHaveReads marks the regions with reads or an unknown load. It saves passes over the
+	// histories.
+	mayHaveReads []bool
 	// hotAndColdNodes lists the nodes that load balancing considers: the most and the least loaded
 	// nodes.
 	hotAndColdNodes []int
@@ -53,7 +56,7 @@ func Plan(now int64, c *Cluster) (decisions []Decision, deferred bool) {
 func newPlan(now int64, c *Cluster) *plan {
 	p := &plan{
 		now: now, cluster: c, limits: c.Limits.withDefaults(), constraints: c.toPlacementCluster(), heavyRegions: map[*Region]heavyReplica{},
-		nodes: make([]node, len(c.Nodes)), frozenRegions: make([]bool, len(c.Regions)),
+		nodes: make([]node, len(c.Nodes)), frozenRegions: make([]bool, len(c.Regions)), mayHaveReads: make([]bool, len(c.Regions)),
 	}
 	p.largeBurst, p.largeSwing = largeBurstFraction*c.meanCapacity(), c.LargeSwing()
 	p.computeNodeLoads()
@@ -72,9 +75,9 @@ func newPlan(now int64, c *Cluster) *plan {
 // decide balances the load, then the leader counts, and then the disk usage.
 func (p *plan) decide() (decisions []Decision, deferred bool) {
 	p.balanceLoad()
+	p.moves, p.transfers = nil, nil
 	p.adviseSplits(false)
 	p.diagnoseOverloads()
-	p.moves, p.transfers = nil, nil
 	p.balanceLeaderCounts()
 	if !p.cluster.IgnoreLoad && !p.deferred {
 		p.balanceDisks()
@@ -128,10 +131,31 @@ func (p *plan) addDecision(d Decision, load *loadDelta) {
 	p.nodes[to].add(load, 1)
 	p.nodes[from].updateDeviation(&p.evenUtilisation)
 	p.nodes[to].updateDeviation(&p.evenUtilisation)
+	p.updateCandidates(from, to)
+}
+
+// updateCandidates recomputes the gains after the load of nodes a and b has changed. It drops the
+// candidates that can't affect the plan any more.
+func (p *plan) updateCandidates(a, b int) {
+	p.moves = slices.DeleteFunc(p.moves, func(m *moveCandidate) bool {
+		// A move that waits for a copy only serves to set p.deferred.
+		return p.frozenRegions[m.region] || p.deferred && p.nodes[m.from].copies >= p.limits.Copies
+	})
+	p.transfers = slices.DeleteFunc(p.transfers, func(t *leaderCandidate) bool {
+		return p.frozenRegions[t.region] || !p.isBelowTransferLimit(t.from, t.to, maxLeaderTransfersForLoad)
+	})
+	var targets []int
+	for k, n := range p.hotAndColdNodes {
+		if n == a || n == b {
+			targets = append(targets, k)
+		}
+	}
 	for _, m := range p.moves {
-		m.updateGain(p, from, to)
+		m.updateGain(p, a, b, targets)
 	}
 	for _, t := range p.transfers {
-		t.updateGain(p, from, to)
+		if t.from == a || t.from == b || t.to == a || t.to == b {
+			t.updateGain(p, 0)
+		}
 	}
 }

@@ -30,7 +30,6 @@ func (a *Assessment) BestChange(now int64, r Region) (best Rating, ok bool) {
 	plan := a.plan
 	cluster := *a.plan.cluster
 	cluster.Regions, plan.cluster = []Region{r}, &cluster
-	plan.frozenRegions, plan.costBuffer = make([]bool, 1), make([]float32, len(plan.hotAndColdNodes))
 	for _, n := range r.Replicas {
 		if !plan.nodes[n].live {
 			return best, false
@@ -46,10 +45,10 @@ func (a *Assessment) BestChange(now int64, r Region) (best Rating, ok bool) {
 		}
 	}
 	for k, n := range r.Replicas {
-		m := plan.newMoveCandidate(0, k, &o)
+		delta := plan.newLoadDelta(&r, &o, cluster.replicaShare(&r, k))
 		for _, to := range plan.hotAndColdNodes {
 			if plan.mayMoveTo(&r, n, to) {
-				consider(Move, n, to, &m.delta, m.price)
+				consider(Move, n, to, &delta, plan.movePrice(&r))
 			}
 		}
 		if k > 0 && plan.mayLead(&r, n) {

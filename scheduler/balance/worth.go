@@ -1,10 +1,6 @@
 package balance
 
-import (
-	"slices"
-
-	"github.com/metasrv/metasrv/scheduler/load"
-)
+import "github.com/metasrv/metasrv/scheduler/load"
 
 const (
 	// lastingShare is the part of its price that a change must gain without the forecast.
@@ -122,10 +118,21 @@ func (p *plan) hasLargeBursts(d *loadDelta) bool {
 type peaks struct{ latest, soon, ever, allBursts float32 }
 
 func (n *node) peaks() peaks {
-	soon := slices.Max(n.load[load.Samples:load.Points])
-	return peaks{n.latest / n.capacity, soon / n.capacity, max(soon, slices.Max(n.past[:])) / n.capacity, n.load[burstPoint] / n.capacity}
+	soon := maxOf(n.load[load.Samples:load.Points])
+	return peaks{n.latest / n.capacity, soon / n.capacity, max(soon, maxOf(n.past[:])) / n.capacity, n.load[burstPoint] / n.capacity}
 }
 
 func (a peaks) max(b peaks) peaks {
 	return peaks{max(a.latest, b.latest), max(a.soon, b.soon), max(a.ever, b.ever), max(a.allBursts, b.allBursts)}
+}
+
+// maxOf is slices.Max without the handling of NaN, which takes most of its time.
+func maxOf(values []float32) float32 {
+	highest := values[0]
+	for _, x := range values[1:] {
+		if x > highest {
+			highest = x
+		}
+	}
+	return highest
 }

@@ -108,4 +108,9 @@ func updateMean(mean *float16, x, weight float32) {
 }
 
 // floorMod returns n modulo size, in the range [0, size) even for negative n.
-func floorMod(n, size int64) int64 { return (n%size + size) % size }
+func floorMod(n, size int64) int64 {
+	if n %= size; n < 0 {
+		return n + size
+	}
+	return n
+}

@@ -27,11 +27,13 @@ type sampleStats struct {
 
 // decodeSamples writes the samples to the first points of to.
 func (t *series) decodeSamples(to *[Points]float32) (s sampleStats) {
+	var peak float16
 	for i, x := range &t.samples {
 		to[i] = x.float()
 		s.mean += to[i]
+		peak = max(peak, x)
 	}
-	s.mean, s.peak = s.mean/numSamples, slices.Max(t.samples[:]).float()
+	s.mean, s.peak = s.mean/numSamples, peak.float()
 	var squares, products float32
 	previous := to[numSamples-1] - s.mean
 	for _, x := range to[:numSamples] {
@@ -57,9 +59,9 @@ type expectation struct {
 
 // expect tells large swings that pass from steps that last, and both from ordinary changes.
 func (t *series) expect(now int64, s sampleStats, large float32) expectation {
-	current, usual, notable := t.current.float(), t.profileMean(), large/notablePerLarge
+	current, notable := t.current.float(), large/notablePerLarge
+	usual, base := t.profileLevels()
 	var swing float32
-	base := t.baseLoad()
 	if max(s.peak, current)-base > notable {
 		swing = max(t.usualSwing(now, s.peak), t.sampledSwing(now))
 	}
@@ -86,9 +88,6 @@ func (s sampleStats) scaleFor(mean, margin float32) float32 {
 	return min(maxScale, mean/s.mean, (margin*max(s.peak, mean)-mean)/(s.peak-s.mean))
 }
 
-// baseLoad returns the load of the quietest hour of the day.
-func (t *series) baseLoad() float32 { return slices.Min(t.profile[:]).float() }
-
 // sampledSwing returns the most by which two samples each exceed both of their neighbours. A single
 // peak may be an outlier.
 func (t *series) sampledSwing(now int64) (swing float32) {
@@ -102,11 +101,14 @@ func (t *series) sampledSwing(now int64) (swing float32) {
 	return swing
 }
 
-func (t *series) profileMean() (mean float32) {
+// profileLevels returns the mean load of the day, and the load of its quietest hour.
+func (t *series) profileLevels() (mean, base float32) {
+	lowest := t.profile[0]
 	for _, x := range &t.profile {
 		mean += x.float()
+		lowest = min(lowest, x)
 	}
-	return mean / hoursPerDay
+	return mean / hoursPerDay, lowest.float()
 }
 
 // usualSwing estimates how far the load goes from its usual level and comes back. It reads the
