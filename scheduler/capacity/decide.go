@@ -95,6 +95,9 @@ type Node struct {
 	// saturated is true if the datanode may serve less than is asked of it. copying is true if a
 	// replica was copied from or to it in the last load window.
 	saturated, copying bool
+	// outOfService is true if requests to the datanode have failed for outOfServiceAfter. It counts
+	// for the minimum and the maximum, but adds no capacity to its pools.
+	outOfService bool
 	// refusedAt is when replica placement last prevented the datanode's removal, or zero.
 	refusedAt time.Time
 }
@@ -109,8 +112,8 @@ type Cluster struct {
 	Rough bool
 	// Unmeasured is true if loads or capacities are unknown. It prevents load-based advice.
 	Unmeasured bool
-	// Changed is true if a datanode has recently joined or left, or is being drained. It prevents
-	// removals.
+	// Changed is true if a datanode has recently joined or left, is being drained, or can't serve.
+	// It prevents removals.
 	Changed bool
 	// Dead lists the undrained datanodes that have sent no heartbeat for replaceDeadAfter.
 	Dead []DeadNode

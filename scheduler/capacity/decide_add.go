@@ -122,9 +122,9 @@ func (c Cluster) adviseAddForNumber(now time.Time) (a Advice, missing int) {
 
 // requiredSize returns how many datanodes p needs for the replication factors and the reservations
 // of its tables. c is the part of the cluster within p. It leaves the whole cluster to
-// adviseAddForNumber, and waits until silent and dead datanodes return or are replaced.
+// adviseAddForNumber, and waits until lost datanodes return or are replaced.
 func (c Cluster) requiredSize(p *pool) (why string, size int) {
-	if p.specificity() == 0 || c.Silent+len(c.Dead) > 0 {
+	if p.specificity() == 0 || c.lostNodes() > 0 {
 		return "", 0
 	}
 	count, share := len(c.nodesOf(nil)), c.reservedShare(p)

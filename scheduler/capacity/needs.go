@@ -42,7 +42,7 @@ func (c Cluster) adviseAdd(now time.Time, times Timing, slack float64) (Advice, 
 			continue
 		}
 		need.Count, need.Cause = uint32(s.count), s.Cause
-		nodes := c.nodesOf(need)
+		nodes := c.servingNodesOf(need)
 		need.Datanodes, need.Capacity = uint32(len(nodes)), c.usableCapacity(nodes, s.Cause)
 		if size += proto.Size(need); size > decision.MaxBytes/2 {
 			break // later advice has the other pools
@@ -102,6 +102,23 @@ func indexOfPool(all []*metasrvpb.PoolNeed, need *metasrvpb.PoolNeed) int {
 // nodesOf returns the datanodes that need accepts and that aren't leaving.
 func (c Cluster) nodesOf(need *metasrvpb.PoolNeed) []Node {
 	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n Node) bool { return n.Leaving || !need.Accepts(n.labels, n.abilities) })
+}
+
+// servingNodesOf is nodesOf without the datanodes that are out of service.
+func (c Cluster) servingNodesOf(need *metasrvpb.PoolNeed) []Node {
+	return slices.DeleteFunc(c.nodesOf(need), func(n Node) bool { return n.outOfService })
+}
+
+// lostNodes counts the datanodes that are silent, dead or out of service. They return or are
+// replaced.
+func (c Cluster) lostNodes() int {
+	lost := c.Silent + len(c.Dead)
+	for _, n := range c.Nodes {
+		if n.outOfService {
+			lost++
+		}
+	}
+	return lost
 }
 
 // count returns the number of datanodes to add.

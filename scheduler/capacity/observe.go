@@ -23,6 +23,9 @@ const (
 	// restartGracePeriod is how long scaling advice is suspended after a datanode stops sending
 	// heartbeats, in case it is only restarting.
 	restartGracePeriod = 10 * time.Minute
+	// outOfServiceAfter is how long the capacity of a live datanode that can't serve still counts.
+	// It is below the default load window, so a new metasrv leader's first plan knows the fault.
+	outOfServiceAfter = 5 * time.Minute
 	// forgetFailuresAfter is the failure-free time after which a datanode's failure history is
 	// reset. The scheduler avoids a failing datanode for up to an hour, which hides further
 	// failures, so this value must be longer.
@@ -207,6 +210,10 @@ func (l *Loop) addLoads(o *clusterObservation, now time.Time, times Timing) {
 		health := cmp.Or(l.health[s.ID], &nodeHealth{})
 		n := nodeOf(s, health)
 		n.copying = now.Sub(health.copiedAt) < l.LoadWindow()
+		if s.Fault.BlocksRequests() && !n.Leaving {
+			o.Changed = true
+			n.outOfService = s.Fault.Lasted() >= outOfServiceAfter
+		}
 		n.Capacity = capacities.Of[i]
 		if capacities.Basis == usage.Reported {
 			n.Capacity *= l.scale.factor()

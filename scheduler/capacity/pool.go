@@ -185,7 +185,8 @@ func (c Cluster) pools() []*pool {
 }
 
 // within returns the part of c that concerns p, without the load history. Each datanode has only
-// the load and the data that are confined to p. Datanodes outside p count as leaving.
+// the load and the data that are confined to p. Datanodes outside p or out of service count as
+// leaving.
 func (c Cluster) within(p *pool) Cluster {
 	all := c.Nodes
 	c.Nodes = nil
@@ -195,7 +196,7 @@ func (c Cluster) within(p *pool) Cluster {
 		if !isMember && p.confined[n.ID] == (demand{}) {
 			continue
 		}
-		n.Leaving = n.Leaving || !isMember
+		n.Leaving = n.Leaving || n.outOfService || !isMember
 		n.Past, n.Peaks, n.Ahead = nil, nil, slices.Clone(n.Ahead)
 		for i := range n.Ahead {
 			n.Ahead[i] *= load

@@ -84,7 +84,7 @@ func (c Cluster) needsOf(d *metasrvpb.Decision) []*metasrvpb.PoolNeed {
 	if len(d.NeededPools) > 0 {
 		return d.NeededPools
 	}
-	nodes := c.nodesOf(nil)
+	nodes := c.servingNodesOf(nil)
 	need := &metasrvpb.PoolNeed{Count: 1, Cause: causeOf(d), Datanodes: cmp.Or(d.Datanodes, uint32(len(nodes)))}
 	if before := d.GetBefore().GetMeanUtilisation(); before > 0 {
 		need.Capacity = c.usableCapacity(nodes, need.Cause) * c.measure(need, Timing{}) / before
@@ -155,7 +155,7 @@ func (o clusterObservation) whyScaleOutIneffective(changes []*metasrvpb.Decision
 		added += addedFor(d, size)
 		size = int(d.Datanodes)
 		// Some of the added datanodes only make up for lost ones.
-		gained := added - o.Silent - len(o.Dead)
+		gained := added - o.lostNodes()
 		if gained < 1 {
 			continue
 		}
@@ -200,7 +200,7 @@ type relief struct{ expected, possible, achieved float64 }
 
 // reliefOf compares a pool with its former datanodes under today's demand.
 func (o clusterObservation) reliefOf(need *metasrvpb.PoolNeed, added float64) (r relief) {
-	nodes := o.nodesOf(need)
+	nodes := o.servingNodesOf(need)
 	var sizes, uses []float64
 	for _, n := range nodes {
 		if need.Cause != causeDisks {
