@@ -79,6 +79,9 @@ func TestJudgementOfAddedDatanodes(t *testing.T) {
 		"replicas get the wrong tier": {func(l *layout, n int) {
 			l.table(tableLayout{rules: requires("tier=hot")}, l.add(2, "tier=hot"), l.add(1+n), l.add(1))
 		}, "none of the last 3 added datanodes is a datanode with tier=hot"},
+		"an empty pool stays empty": {func(l *layout, n int) {
+			l.table(tableLayout{rules: requires("tier=hto")}, l.add(6+n, "tier=hot"))
+		}, "none of the last 3 added datanodes is a datanode with tier=hto"},
 		"others fill the disks": {func(l *layout, n int) {
 			for _, i := range l.tier("hot", 6+n, 0, 60) {
 				l.nodes[i].DiskUsed = 900

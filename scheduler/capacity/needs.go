@@ -73,6 +73,12 @@ func (c Cluster) shortages(now time.Time, times Timing, slack float64) (all []sh
 	if a, count := c.adviseAddForNumber(now); count > added {
 		all = append(all, shortage{Advice: a, pool: pools[len(pools)-1], count: count - added})
 	}
+	// The platform may have no such datanodes, so they count for no other shortage.
+	for _, p := range c.survey.emptyPools {
+		if s := c.shortageOfEmpty(now, p); s.count > 0 {
+			all = append(all, s)
+		}
+	}
 	return all
 }
 
@@ -87,7 +93,7 @@ func (c Cluster) asksForTooMany(d *metasrvpb.Decision, times Timing, now time.Ti
 	}
 	needed := 0
 	for _, s := range c.shortages(now, times, hysteresis) {
-		if slices.ContainsFunc(asked, s.pool.contains) {
+		if slices.ContainsFunc(asked, s.pool.contains) || indexOfPool(d.NeededPools, s.pool.selectors[0].need) >= 0 {
 			needed += s.count
 		}
 	}

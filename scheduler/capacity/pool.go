@@ -40,8 +40,25 @@ func (s selector) newNeed() *metasrvpb.PoolNeed {
 	return need
 }
 
+// requiredLabels returns the labels that s requires, including the zone.
+func (s selector) requiredLabels() map[string]string {
+	need := s.newNeed()
+	if need.Zone != "" {
+		need.Labels[zoneLabel] = need.Zone
+	}
+	return need.Labels
+}
+
+// isSatisfiable reports whether a new datanode could match s. Rules may contradict each other.
+func (s selector) isSatisfiable() bool {
+	return s.need.Accepts(s.requiredLabels(), metasrvpb.AbilitiesOf(s.need.GetAbilities()...))
+}
+
 // requiring returns s, narrowed to the datanodes with a label.
 func (s selector) requiring(name, value string) selector {
+	if earlier, ok := s.requiredLabels()[name]; ok && earlier != value {
+		return s.forbidding(name, earlier) // no datanode has both values
+	}
 	s.need = s.newNeed()
 	if name == zoneLabel {
 		s.need.Zone = value

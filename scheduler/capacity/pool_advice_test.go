@@ -38,6 +38,19 @@ func TestAdviceForWhatTablesRequireOfAPool(t *testing.T) {
 	}
 }
 
+func TestAdviceForAnEmptyPoolEndsWithItsRule(t *testing.T) {
+	withEvenCluster(t, modeAuto, 3, 400, func(_ *testing.T, p *evenCluster) {
+		p.CreateTable("t", 1, 1, 2)
+		rule := &metasrvpb.PlacementRule{Name: "law", Require: labelsOf("country=de")}
+		p.configure(&storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_Rule{Rule: rule}})
+		p.advanceTime(warmUp + 2*time.Minute)
+		p.wantLatest(stateRunning, "a table needs datanodes with country=de, and the cluster has 0; the cluster needs 2 more with country=de")
+		p.configure(&storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_RemoveRule{RemoveRule: rule.Name}})
+		p.advanceTime(2 * time.Minute)
+		p.wantLatest(stateExpired, "have changed since")
+	})
+}
+
 // The platform is down while three datanodes are needed.
 func TestAdviceForTooManyDatanodesExpires(t *testing.T) {
 	for want, change := range map[string]func(*evenCluster){

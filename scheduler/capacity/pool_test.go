@@ -134,6 +134,18 @@ func TestAdviceWithinPools(t *testing.T) {
 		"a leader rule": {func(l *layout) {
 			l.table(tableLayout{rules: []placement.Rule{{Leaders: true, Require: labelsOf("zone=a")}}, reads: 1400, writes: 400}, zones(l, 2, 2, 2)...)
 		}, "needs 1 more in zone a"},
+		"a rule that no datanode matches": {func(l *layout) {
+			l.table(tableLayout{rules: requires("tier=hot")}, zones(l, 1, 1, 1)...)
+		}, "needs 3 more with tier=hot"},
+		"a leader rule that no datanode matches": {func(l *layout) {
+			l.table(tableLayout{rules: []placement.Rule{{Leaders: true, Require: labelsOf("zone=d")}}}, zones(l, 1, 1, 1)...)
+		}, "needs 1 more in zone d"},
+		"rules that require two zones": {func(l *layout) {
+			l.table(tableLayout{rules: append(requires("zone=a"), requires("zone=b")...)}, zones(l, 1, 1, 1)...)
+		}, ""},
+		"a rule that forbids what it requires": {func(l *layout) {
+			l.table(tableLayout{rules: []placement.Rule{{Require: labelsOf("x=1"), Forbid: labelsOf("x=1")}}}, l.add(3))
+		}, ""},
 		"an ability": {func(l *layout) {
 			able := l.add(6)[:1]
 			l.nodes[0].abilities = metasrvpb.AbilitiesOf(metasrvpb.Ability_ABILITY_TTL)

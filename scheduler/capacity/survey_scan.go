@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/heartbeat"
@@ -16,17 +18,20 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// addSurvey sets o.survey. It scans the reported replicas once in a load window.
+// addSurvey sets o.survey. It scans the reported replicas once in a load window, and when the
+// placement rules change.
 func (l *Loop) addSurvey(ctx context.Context, view state.View, settings decision.Settings, o *clusterObservation, now time.Time) error {
 	o.withoutPoolNeeds = view.ClusterVersion() < decision.PoolsVersion
 	if o.adviceBlocked || settings.Mode(capacityPolicy) == modeOff {
 		return nil
 	}
-	if last := l.lastSurvey.Load(); last != nil && now.Sub(last.at) < l.LoadWindow() {
+	isSameRule := func(a, b *metasrvpb.PlacementRule) bool { return proto.Equal(a, b) }
+	if last := l.lastSurvey.Load(); last != nil && now.Sub(last.at) < l.LoadWindow() && slices.EqualFunc(last.storedRules, settings.Rules, isSameRule) {
 		o.survey = *last
 		return nil
 	}
 	s := newSurveyor(now, o.Nodes, placement.Rules(settings.Rules).All())
+	s.storedRules = settings.Rules
 	tables, err := s.classifyTables(ctx, view, settings.Rules)
 	if err != nil {
 		return err

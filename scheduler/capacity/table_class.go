@@ -14,6 +14,8 @@ import (
 type tableClass struct {
 	// tier has the datanodes that the tables may use. leaders has the datanodes that may lead.
 	tier, leaders *pool
+	// emptyPool has the requirements that only new datanodes can meet, or is nil.
+	emptyPool *pool
 	// maxCapacity is the capacity of the tier's largest datanode.
 	maxCapacity float64
 	// slots has a pool for each replica of a region. Spreading confines that replica to it.
@@ -39,6 +41,7 @@ func (s *surveyor) newTableClass(rules []int, abilities metasrvpb.AbilitySet, fa
 		c.leaders = c.tier
 	}
 	c.slots = slices.Repeat([]*pool{c.tier}, max(1, factor))
+	c.emptyPool = cmp.Or(s.emptyPoolOf(all, len(c.slots)), s.emptyPoolOf(leaders, 1))
 	nodes := slices.DeleteFunc(slices.Clone(s.nodes), func(n Node) bool { return !c.tier.members[n.ID] })
 	if len(nodes) == 0 {
 		return c
@@ -53,6 +56,15 @@ func (s *surveyor) newTableClass(rules []int, abilities metasrvpb.AbilitySet, fa
 	}
 	s.spreadOverNodes(c, nodes)
 	return c
+}
+
+// emptyPoolOf returns a pool for some replicas of each region, if only new datanodes can match the
+// selector. Otherwise it returns nil.
+func (s *surveyor) emptyPoolOf(of selector, replicas int) *pool {
+	if slices.ContainsFunc(s.nodes, func(n Node) bool { return !n.Leaving && of.matches(n) }) || !of.isSatisfiable() {
+		return nil
+	}
+	return &pool{selectors: []selector{of}, maxReplicas: replicas}
 }
 
 // following returns s, narrowed to the datanodes that a rule allows.
