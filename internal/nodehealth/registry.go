@@ -53,6 +53,12 @@ func NewRegistry(termStart time.Time, interval func() time.Duration) *Registry {
 // Verdict returns the result of the last Update.
 func (g *Registry) Verdict() Verdict { return *g.verdict.Load() }
 
+// HasFaultyDisk reports whether the last Update has confirmed that a node's disk hangs or fails.
+func (g *Registry) HasFaultyDisk(id metasrv.NodeID) bool {
+	cause := g.Verdict().Of(Party{Node: id}).Cause
+	return cause == StorageHangs || cause == StorageFails
+}
+
 // reports returns the datanodes' reports, which are valid while g.mu is held.
 func (g *Registry) reports(now time.Time) Reports {
 	return Reports{Now: now, Interval: g.interval(), Nodes: g.nodes}

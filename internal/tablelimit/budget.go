@@ -27,9 +27,9 @@ type budget struct {
 	limit uint64
 	// demands has no entries for idle nodes.
 	demands map[metasrv.NodeID]demand
-	// frontends has the last refusals of the nodes without a share.
-	frontends map[metasrv.NodeID]demand
-	totals    Totals
+	// refusals has the last refusals of frontends, and of datanodes with faulty disks.
+	refusals map[metasrv.NodeID]demand
+	totals   Totals
 }
 
 // demand has the moving averages of one node, in capacity units per second.
@@ -65,24 +65,24 @@ func (b *budget) record(node metasrv.NodeID, report *metasrvpb.Demand, seconds f
 	b.demands[node] = d
 }
 
-// recordRefusals adds the report of a node without a share.
+// recordRefusals adds the report of a node whose demand earns no share.
 func (b *budget) recordRefusals(node metasrv.NodeID, report *metasrvpb.Demand, seconds float64, expiresAt time.Time) {
 	if b.limit == 0 || seconds == 0 {
 		return
 	}
 	b.totals.RefusedUnits += report.GetRefusedUnits()
 	b.totals.RefusedRequests += report.GetRefusedRequests()
-	if b.frontends == nil {
-		b.frontends = map[metasrv.NodeID]demand{}
+	if b.refusals == nil {
+		b.refusals = map[metasrv.NodeID]demand{}
 	}
-	b.frontends[node] = demand{refused: float64(report.GetRefusedUnits()) / seconds, expiresAt: expiresAt}
+	b.refusals[node] = demand{refused: float64(report.GetRefusedUnits()) / seconds, expiresAt: expiresAt}
 }
 
 // expire forgets the demand of nodes that have stopped reporting it.
 func (b *budget) expire(now time.Time) {
 	isExpired := func(_ metasrv.NodeID, d demand) bool { return now.After(d.expiresAt) }
 	maps.DeleteFunc(b.demands, isExpired)
-	maps.DeleteFunc(b.frontends, isExpired)
+	maps.DeleteFunc(b.refusals, isExpired)
 }
 
 // shareOf returns the share of one of the table's nodes, or nil without a limit.
@@ -130,7 +130,7 @@ func (b *budget) usage(now time.Time) Usage {
 		stats.Served += d.served
 		stats.Refused += d.refused
 	}
-	for _, d := range b.frontends {
+	for _, d := range b.refusals {
 		stats.Refused += d.refused
 	}
 	return Usage{Stats: stats, Totals: b.totals}

@@ -26,6 +26,8 @@ const (
 
 // Divider holds the limited tables and their demand for one term. It is safe for concurrent use.
 type Divider struct {
+	hasFaultyDisk func(metasrv.NodeID) bool
+
 	mu sync.Mutex
 	// loaded is true once tables is complete.
 	loaded bool
@@ -45,9 +47,12 @@ type table struct {
 	reads, writes budget
 }
 
-// NewDivider returns a Divider that hands out no shares before Run.
-func NewDivider() *Divider {
+// NewDivider returns a Divider that hands out no shares before Run. hasFaultyDisk reports whether
+// the disk of a node hangs or fails. It must not block.
+func NewDivider(hasFaultyDisk func(metasrv.NodeID) bool) *Divider {
 	return &Divider{
+		hasFaultyDisk: hasFaultyDisk,
+
 		tables: map[metasrv.TableID]*table{},
 		byNode: map[metasrv.NodeID]map[metasrv.TableID]*table{},
 		unable: map[metasrv.NodeID]bool{},
@@ -84,8 +89,15 @@ func (d *Divider) Exchange(node metasrv.NodeID, report *metasrvpb.DemandReport, 
 	}
 	shares := &metasrvpb.LimitShares{}
 	for id, t := range tables {
+		writes := reported[id].GetWrites()
+		// A write is charged before it is stored, so a faulty disk would use a share for nothing. A
+		// read is charged only once it is served.
+		if d.hasFaultyDisk(node) {
+			t.writes.recordRefusals(node, writes, seconds, expiresAt)
+			writes = nil
+		}
 		t.reads.record(node, reported[id].GetReads(), seconds, expiresAt)
-		t.writes.record(node, reported[id].GetWrites(), seconds, expiresAt)
+		t.writes.record(node, writes, seconds, expiresAt)
 		shares.Tables = append(shares.Tables, &metasrvpb.TableShare{
 			TableId: uint64(id), Reads: t.reads.shareOf(node, len(t.nodes), now), Writes: t.writes.shareOf(node, len(t.nodes), now),
 		})

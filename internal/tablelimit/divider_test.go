@@ -11,7 +11,7 @@ import (
 
 func TestRefusalsOfFrontendsCountButTakeNoShare(t *testing.T) {
 	const table, datanode, frontend = 1024, 1, 101
-	d, now := NewDivider(), time.Now()
+	d, now := NewDivider(func(metasrv.NodeID) bool { return false }), time.Now()
 	d.loaded = true
 	d.define(table, definition{limits: catalog.Throughput{WCUs: 100}, nodes: []metasrv.NodeID{datanode}})
 	refusals := &metasrvpb.TableDemand{TableId: table, Writes: &metasrvpb.Demand{RefusedRequests: 9, RefusedUnits: 1800}}

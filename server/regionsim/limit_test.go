@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -120,6 +121,22 @@ func TestLimitFollowsTheReplicas(t *testing.T) {
 		}
 		c.run(migrate(region, followers[0].id, free[0].id))
 		c.wantSettledRate("after a move", writeLimit, region, free[0])
+	})
+}
+
+// The regions have one replica, so clients keep writing to the node whose disk hangs.
+func TestLimitIsNotSpentOnAHangingDisk(t *testing.T) {
+	runScenario(t, 3, noRepairs, func(_ *testing.T, c *scenario) {
+		region, hanging := c.table("t", 3, 1, withWriteLimit)[0], c.node(1)
+		var clients sync.WaitGroup
+		defer clients.Wait()
+		clients.Go(func() { offer(30*time.Second, region, hanging) })
+		hanging.suffer(diskHangs, 0)
+		time.Sleep(7 * time.Second)
+		c.wantSettledRate("beside a hanging disk", writeLimit, region, c.node(2))
+		hanging.suffer("", 0)
+		time.Sleep(5 * time.Second)
+		c.wantSettledRate("beside the recovered disk", writeLimit/2, region, c.node(2))
 	})
 }
 

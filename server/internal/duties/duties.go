@@ -94,7 +94,7 @@ func (r *LeaderLoopRunner) Run(ctx context.Context, l raftfsm.Leadership) error 
 	r.placerOnce.Do(func() { r.placer = creation.NewPlacer(r.Member.ReplicaCounter(), r.Member.Node) })
 	t := &member.Term{
 		Term:      term,
-		Limits:    tablelimit.NewDivider(),
+		Limits:    tablelimit.NewDivider(term.Tracker.Suspects().HasFaultyDisk),
 		Creations: creation.New(term, r.placer), Failover: failover.New(term, r.FailoverMetrics),
 		Moves: moves.New(term), Restore: restore.New(term), Locks: locks.New(term), History: history.New(term, r.Loads.Store),
 	}
