@@ -376,6 +376,7 @@ linters:
             - github.com/metasrv/metasrv/proto/metasrv
             - github.com/metasrv/metasrv/audit
             - github.com/metasrv/metasrv/auth
+            - github.com/metasrv/metasrv/catalog/schema
             - github.com/metasrv/metasrv/internal/rpcspec
             - github.com/metasrv/metasrv/lock
           deny: *own

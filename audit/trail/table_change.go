@@ -4,11 +4,9 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/metasrv/metasrv/catalog/schema"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
-
-// optionTTL is the only option of a table whose value is recorded.
-const optionTTL = "ttl"
 
 // describeTableChanges lists changes after a colon. Changes that delete data come first, because a
 // long record is cut off.
@@ -19,8 +17,10 @@ func describeTableChanges(changes []*metasrvpb.TableChange) string {
 		switch {
 		case c.GetDropColumn() != nil:
 			deleting = append(deleting, "drop column "+c.GetDropColumn().GetName())
-		case c.GetSetOption().GetKey() == optionTTL:
+		case c.GetSetOption().GetKey() == schema.OptionTTL:
 			deleting = append(deleting, "set ttl="+c.GetSetOption().GetValue())
+		case schema.IsLimit(c.GetSetOption().GetKey()):
+			others = append(others, "set "+c.GetSetOption().GetKey()+"="+c.GetSetOption().GetValue())
 		case c.GetSetOption() != nil: // the value may be a secret
 			others = append(others, "set "+c.GetSetOption().GetKey())
 		case c.GetUnsetOption() != nil:
@@ -38,11 +38,13 @@ func describeTableChanges(changes []*metasrvpb.TableChange) string {
 	return listAfterColon(append(deleting, others...))
 }
 
-// describeSchema lists the time to live and the columns of a replaced schema after a colon.
+// describeSchema lists the ttl, the limits and the columns of a replaced schema after a colon.
 func describeSchema(s *metasrvpb.TableSchema) string {
 	var parts []string
-	if ttl, set := s.GetOptions()[optionTTL]; set {
-		parts = append(parts, "ttl="+ttl)
+	for _, key := range []string{schema.OptionTTL, schema.OptionMaxRCUs, schema.OptionMaxWCUs} {
+		if value, set := s.GetOptions()[key]; set {
+			parts = append(parts, key+"="+value)
+		}
 	}
 	for _, c := range s.GetColumns() {
 		parts = append(parts, "column "+c.GetName())

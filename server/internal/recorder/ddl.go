@@ -108,13 +108,13 @@ func columnChanges(old, next *metasrvpb.TableSchema) []string {
 	return append(drops, others...)
 }
 
-// optionChanges shows only the value of the time to live, because other values may be secrets.
+// optionChanges shows only the values that metasrv interprets, because other values may be secrets.
 func optionChanges(old, next map[string]string) (changes []string) {
 	for _, key := range changedKeys(old, next) {
 		switch value, isSet := next[key]; {
 		case !isSet:
 			changes = append(changes, "unset "+key)
-		case key == schema.OptionTTL:
+		case key == schema.OptionTTL, schema.IsLimit(key), key == catalog.OptionRCUs, key == catalog.OptionWCUs:
 			changes = append(changes, "set "+key+"="+value)
 		default:
 			changes = append(changes, "set "+key)
