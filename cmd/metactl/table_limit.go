@@ -27,12 +27,8 @@ func addLimitRows(ctx context.Context, c *client.Client, g *output.Grid, t *meta
 		stats = resp.Tables[0]
 	}
 	addRow := func(title, option, unit string, s *metasrvpb.LimitStats) {
-		switch limit := t.GetSchema().GetOptions()[option]; {
-		case limit == "":
-		case s == nil:
-			g.Row(title, fmt.Sprintf("%s %s; no metasrv leader reports its use", limit, unit))
-		default:
-			g.Row(title, fmt.Sprintf("%s %s; %.0f served, %.0f refused", limit, unit, s.Served, s.Refused))
+		if limit := t.GetSchema().GetOptions()[option]; limit != "" {
+			g.Row(title, describeLimit(limit, unit, s))
 		}
 	}
 	addRow("Read limit", schema.OptionMaxRCUs, "RCU/s", stats.GetReadLimit())
@@ -40,4 +36,12 @@ func addLimitRows(ctx context.Context, c *client.Client, g *output.Grid, t *meta
 	if nodes := stats.GetUnlimitedNodeIds(); len(nodes) > 0 {
 		g.Row("Not enforced by", fmt.Sprintf("%s, such as node %d", output.Plural(uint64(len(nodes)), "datanode"), nodes[0]))
 	}
+}
+
+// describeLimit returns a limit with its current use. s is nil if the use is unknown.
+func describeLimit(limit, unit string, s *metasrvpb.LimitStats) string {
+	if s == nil {
+		return fmt.Sprintf("%s %s; no metasrv leader reports its use", limit, unit)
+	}
+	return fmt.Sprintf("%s %s; now serving %.0f %s and refusing %.0f %s", limit, unit, s.Served, unit, s.Refused, unit)
 }
