@@ -139,7 +139,7 @@ func (l *Loop) loadRegionsAndPlan(ctx context.Context, m *roundState, what planS
 		a.heldReasons[id] = cmp.Or(a.heldReasons[id], s.reason(id)) // the planner skips regions in backoff
 	}
 	p := newPlanResult(m, wanted, a)
-	p.assessment = l.planner.Assessment()
+	p.assessment, p.regions = l.planner.Assessment(), newRegionInputs(c)
 	for _, problem := range l.planner.Problems() {
 		policy := policyByName[problem.Policy]
 		p.heldByPolicy[policy] = appendUnique(p.heldByPolicy[policy], problem.Why)
@@ -164,6 +164,7 @@ type planResult struct {
 	assessment *balance.Assessment
 	nodes      []balance.Node
 	rules      placement.Rules
+	regions    *regionInputs
 }
 
 func newPlanResult(m *roundState, wanted []proposal, a admissionResult) *planResult {

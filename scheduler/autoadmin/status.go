@@ -198,6 +198,7 @@ func (l *Loop) describeBestMove(view state.View, f *roundStatus, id metasrv.Regi
 	if f.plan.assessment.Idle() {
 		return reasonNearlyIdle, nil
 	}
+	f.plan.regions.addTo(id, &region)
 	best, ok := f.plan.assessment.BestChange(now.Unix(), region)
 	if !ok {
 		return "no other datanode can take a replica", nil

@@ -141,17 +141,18 @@ func (m *moveCandidate) chooseTarget(p *plan, floor float32) {
 	}
 }
 
-// mayMoveTo reports whether balancing may move r's replica between the given nodes. The leader of a
-// region with followers may not move to a node that is too slow to lead. Only an overload
-// sends a replica to an unsettled node, or back to one that it has recently left.
+// mayMoveTo reports whether balancing may move r's replica between the given nodes now.
 func (p *plan) mayMoveTo(r *Region, from, to int) bool {
+	return p.objectionToTarget(r, from, to) == "" && p.isEligibleTarget(r, from, to)
+}
+
+// isEligibleTarget reports whether a node can take r's replica, whatever its load. The leader of a
+// region with followers may not move to a node that is too slow to lead.
+func (p *plan) isEligibleTarget(r *Region, from, to int) bool {
 	if n := &p.cluster.Nodes[to]; n.OnProbation || from == r.Replicas[0] && len(r.Replicas) > 1 && n.isTooSlowToLead() {
 		return false
 	}
-	if (slices.Contains(r.Left, to) || p.cluster.Nodes[to].Unsettled) && p.cluster.Nodes[from].Overload == NoOverload {
-		return false
-	}
-	return p.acceptsReplica(r, to) && !p.needsItsRoom(from, to) && p.checkMove(r, from, to).Violates == 0
+	return p.acceptsReplica(r, to) && p.checkMove(r, from, to).Violates == 0
 }
 
 func (p *plan) addTransferCandidate(all *shortlist[leaderCandidate], region, to int, o *load.Outlook, inFocus []bool) {

@@ -1,6 +1,10 @@
 package balance
 
-import "github.com/metasrv/metasrv/scheduler/load"
+import (
+	"cmp"
+
+	"github.com/metasrv/metasrv/scheduler/load"
+)
 
 // Rating is the score of a possible change of a region.
 type Rating struct {
@@ -12,6 +16,16 @@ type Rating struct {
 	// Objection is why the change isn't made even if it is worthwhile, or "".
 	Objection string
 }
+
+// isBetterThan prefers a change that a plan would make, and then the higher gain.
+func (r Rating) isBetterThan(other Rating) bool {
+	if r.isViable() != other.isViable() {
+		return r.isViable()
+	}
+	return r.Gain > other.Gain
+}
+
+func (r Rating) isViable() bool { return r.Gain > 1 && r.Objection == "" }
 
 // Assessment holds the node loads that a plan has computed, for scoring changes that the plan
 // didn't choose. It is safe for concurrent use.
@@ -25,7 +39,7 @@ func (a *Assessment) Idle() bool { return a.plan.idle }
 
 // BestChange returns the highest-scoring move or leader transfer for r, ignoring cooldowns and
 // other limits. It returns false if no change is possible. r.Replicas must use the node indexes of
-// the plan.
+// the plan. A worthwhile change without an objection comes before all others.
 func (a *Assessment) BestChange(now int64, r Region) (best Rating, ok bool) {
 	plan := a.plan
 	cluster := *a.plan.cluster
@@ -39,15 +53,19 @@ func (a *Assessment) BestChange(now int64, r Region) (best Rating, ok bool) {
 	r.History.LastingOutlook(now, plan.largeSwing, &o)
 	consider := func(op string, from, to int, d *loadDelta, price float32) {
 		found := Rating{Op: op, From: from, To: to, Gain: float64(-plan.loadShiftCost(from, to, d) / price)}
-		if !ok || found.Gain > best.Gain {
-			found.Objection = string(plan.objectionTo(op, from, to, d, price))
+		against := plan.objectionTo(op, from, to, d, price)
+		if op == Move {
+			against = cmp.Or(plan.objectionToTarget(&r, from, to), against)
+		}
+		found.Objection = string(against)
+		if !ok || found.isBetterThan(best) {
 			best, ok = found, true
 		}
 	}
 	for k, n := range r.Replicas {
 		delta := plan.newLoadDelta(&r, &o, cluster.replicaShare(&r, k))
 		for _, to := range plan.hotAndColdNodes {
-			if plan.mayMoveTo(&r, n, to) {
+			if plan.isEligibleTarget(&r, n, to) {
 				consider(Move, n, to, &delta, plan.movePrice(&r))
 			}
 		}

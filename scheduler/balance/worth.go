@@ -1,6 +1,10 @@
 package balance
 
-import "github.com/metasrv/metasrv/scheduler/load"
+import (
+	"slices"
+
+	"github.com/metasrv/metasrv/scheduler/load"
+)
 
 const (
 	// lastingShare is the part of its price that a change must gain without the forecast.
@@ -23,7 +27,24 @@ const (
 	tooLittleLoad objection = "both nodes are nearly idle"
 	shortLived    objection = "its gain is not expected to last"
 	higherPeak    objection = "it would raise the peak load"
+	recentlyLeft  objection = "the region has recently left that node"
+	loadJumped    objection = "the load of that node has just jumped"
+	roomForBursts objection = "that node needs its room for bursts"
 )
+
+// objectionToTarget returns what speaks against the target of a move, or "". Only an overload sends
+// a replica to an unsettled node, or back to one that it has recently left.
+func (p *plan) objectionToTarget(r *Region, from, to int) objection {
+	switch canWait := p.cluster.Nodes[from].Overload == NoOverload; {
+	case canWait && slices.Contains(r.Left, to):
+		return recentlyLeft
+	case canWait && p.cluster.Nodes[to].Unsettled:
+		return loadJumped
+	case p.needsItsRoom(from, to):
+		return roomForBursts
+	}
+	return ""
+}
 
 // objectionTo returns what speaks against shifting load between two nodes, or "".
 func (p *plan) objectionTo(op string, from, to int, d *loadDelta, price float32) objection {

@@ -82,3 +82,20 @@ func TestReasonClaimsNoGainThatTheFiguresLack(t *testing.T) {
 		t.Errorf("got %v, want the reason %q", decisions, want)
 	}
 }
+
+// Node 0 is at 60 %, node 1 is empty, and node 2 is at 10 %.
+func TestBestChangePrefersWhatAPlanWouldDo(t *testing.T) {
+	c := cluster(3, append(slices.Repeat([][]int{{0}}, 6), []int{2})...)
+	assessment := newPlan(now, c).assessment()
+	for _, test := range []struct {
+		left []int
+		to   int
+		want objection
+	}{{nil, 1, ""}, {[]int{1}, 2, ""}, {[]int{1, 2}, 1, recentlyLeft}} {
+		r := c.Regions[0]
+		r.Left = test.left
+		if got, _ := assessment.BestChange(now, r); got.To != test.to || got.Objection != string(test.want) {
+			t.Errorf("%+v: got %+v", test, got)
+		}
+	}
+}
