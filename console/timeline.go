@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -99,6 +100,7 @@ func (p *page) decisionEvent(d *metasrvpb.Decision) event {
 		e.Detail, e.Error = "", d.GetNote()
 	}
 	switch {
+	case isMinorTransfer(d):
 	case d.GetMeasured() != nil:
 		e.Effect = "Measured: " + describeEffect(d, d.GetMeasured())
 	case d.GetExpected() != nil && d.GetKind() != metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION:
@@ -111,6 +113,15 @@ func (p *page) decisionEvent(d *metasrvpb.Decision) event {
 		e.Actions = append(e.Actions, link{Text: "Reject", Href: fmt.Sprint("actions/reject?id=", e.ID)})
 	}
 	return e
+}
+
+// isMinorTransfer reports whether d is a leader transfer that shifts hardly any load, as when it
+// evens out leader counts. Its figures would show only rounding and noise.
+func isMinorTransfer(d *metasrvpb.Decision) bool {
+	const notableShift = 0.02
+	before, expected := d.GetBefore(), d.GetExpected()
+	from, to := expected.GetFromUtilisation()-before.GetFromUtilisation(), expected.GetToUtilisation()-before.GetToUtilisation()
+	return d.GetKind() == metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER && max(math.Abs(from), math.Abs(to)) < notableShift
 }
 
 func describeEffect(d *metasrvpb.Decision, after *metasrvpb.LoadBalance) string {
