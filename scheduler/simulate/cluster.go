@@ -154,13 +154,18 @@ func (c *cluster) canExecute(d balance.Decision) bool {
 	return false
 }
 
-// countViolations returns the number of regions that violate each rule.
-func (c *cluster) countViolations() []int {
-	nodes := make([]placement.Node, len(c.visible.Nodes))
-	for i, n := range c.visible.Nodes {
+// labelChecker returns a checker for the placement rules and the failure domains of c.
+func labelChecker(c *balance.Cluster) *placement.Cluster {
+	nodes := make([]placement.Node, len(c.Nodes))
+	for i, n := range c.Nodes {
 		nodes[i] = placement.Node{Labels: n.Labels, Available: n.Live}
 	}
-	constraints, counts := placement.New(nodes, c.visible.Rules), make([]int, len(c.visible.Rules))
+	return placement.New(nodes, c.Rules)
+}
+
+// countViolations returns the number of regions that violate each rule.
+func (c *cluster) countViolations() []int {
+	constraints, counts := labelChecker(&c.visible), make([]int, len(c.visible.Rules))
 	for _, r := range c.visible.Regions {
 		for _, rule := range r.Rules {
 			if len(r.Replicas) > 0 && constraints.RuleViolations(&placement.Region{Rules: r.Rules, Replicas: r.Replicas}, rule) != 0 {
