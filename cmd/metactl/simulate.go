@@ -105,6 +105,14 @@ func simulationWarnings(s *simulate.Scenario, policy string, r *simulate.Result)
 			warnings = append(warnings, fmt.Sprintf("the event at %d doesn't happen, because the scenario ends at %d", e.At, s.Duration))
 		}
 	}
+	for _, l := range s.Lifetimes {
+		if l.At >= s.Duration {
+			warnings = append(warnings, fmt.Sprintf("table %d isn't created at %d, because the scenario ends at %d", l.Table, l.At, s.Duration))
+		}
+		if seconds := r.Unplaced[l.Table]; seconds > 0 {
+			warnings = append(warnings, fmt.Sprintf("for %d s, too few nodes could take table %d. The figures leave out that load", seconds, l.Table))
+		}
+	}
 	if r.LostRegions > 0 {
 		warnings = append(warnings, fmt.Sprintf("%s lost every copy. The figures leave out that load", output.Plural(uint64(r.LostRegions), "region")))
 	}

@@ -58,6 +58,7 @@ func (m *historyRecorder) table(number int) (metasrv.TableID, []int) {
 func (p *simulation) createTable(l Lifetime) {
 	id, regions := p.histories.table(l.Table)
 	if l.At > 0 && p.placeTable(regions, len(p.scenario.Regions[regions[0]].Replicas)) != nil {
+		p.unplaced[l.Table] += p.scenario.Step
 		return // there are too few nodes, so the next step tries again
 	}
 	for _, i := range regions {

@@ -25,6 +25,8 @@ type Result struct {
 	Violations []int
 	// Scaling describes each decision of the policy capacity, and whether it could be followed.
 	Scaling []string
+	// Unplaced has, by table, the seconds of its Lifetime in which too few nodes could take it.
+	Unplaced map[int]int64
 }
 
 // Play simulates s with the given policy, which sees the cluster state without measurement noise. A
@@ -64,10 +66,11 @@ type simulation struct {
 	collector statsCollector
 	log       []Entry
 	scaling   []string
+	unplaced  map[int]int64
 }
 
 func newSimulation(s *Scenario) *simulation {
-	return &simulation{cluster: newCluster(s), curves: newLoadCurves(s), histories: newHistoryRecorder(s), collector: newStatsCollector()}
+	return &simulation{cluster: newCluster(s), curves: newLoadCurves(s), histories: newHistoryRecorder(s), collector: newStatsCollector(), unplaced: map[int]int64{}}
 }
 
 // run replays the warm-up period (Scenario.History) and then simulates the scenario. If observe is
@@ -88,7 +91,10 @@ func (p *simulation) run(policy Policy, observe func(at int64)) *Result {
 		p.step(at)
 	}
 	p.collector.LostRegions, p.collector.ShortRegions = p.countLosses()
-	return &Result{Figures: p.collector.stats(s), Log: p.log, Utilisation: p.collector.utilisation, Violations: p.countViolations(), Scaling: p.scaling}
+	return &Result{
+		Figures: p.collector.stats(s), Log: p.log, Utilisation: p.collector.utilisation,
+		Violations: p.countViolations(), Scaling: p.scaling, Unplaced: p.unplaced,
+	}
 }
 
 // warmUpStep returns the length of the warm-up step that begins at the given time.
