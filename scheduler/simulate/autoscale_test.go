@@ -67,3 +67,14 @@ func TestUselessNodesSetCapacityBack(t *testing.T) {
 		t.Errorf("%d nodes; set back: %q", len(cold)+len(hot), r.SetBack)
 	}
 }
+
+func TestScalingSaysWhetherAdviceWasFollowed(t *testing.T) {
+	for spares, want := range []string{"the platform had no spare node for this advice: ", "the platform followed this advice: "} {
+		s := constant(1, 450, []int{0}, []int{0})
+		s.Autoscale, s.History, s.Duration = true, hour, hour
+		s.Nodes = append(s.Nodes, slices.Repeat([]Node{{Capacity: 1000, Absent: true}}, spares)...)
+		if got := PlayProduction(s).Scaling; len(got) != 1 || !strings.Contains(got[0], want) || !strings.Contains(got[0], "90 %") {
+			t.Errorf("with %d spare nodes, got %q, want %q and the reason", spares, got, want)
+		}
+	}
+}
