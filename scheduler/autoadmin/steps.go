@@ -5,7 +5,6 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/scheduler/history"
-	"github.com/metasrv/metasrv/scheduler/load"
 )
 
 const (
@@ -32,18 +31,18 @@ func (b *balancer) addLatestLoads(m *roundState, c *clusterModel, loadHistory hi
 				n.Unsettled = n.Unsettled || n.Recent-n.Utilisation > notableRise
 			}
 		}
-		_, latest, known := loadHistory.LoadRange(id, m.now, m.now)
-		if !known {
+		last := loadHistory.LoadRange(id, m.now, m.now)
+		if !last.Known {
 			continue
 		}
-		r.Latest = &load.Load{Write: latest.Write, Read: latest.Read}
-		low, high, _ := loadHistory.LoadRange(id, m.now.Add(-b.window*3/2), m.now)
-		current := r.History.Current()
-		level := load.Load{
-			Write: levelAfterStep(current.Write, low.Write, high.Write, large.Write),
-			Read:  levelAfterStep(current.Read, low.Read, high.Read, large.Read),
+		latest, level := last.Max, r.History.Current()
+		r.Latest = &latest
+		// A few recorded minutes can't tell a step from a burst.
+		if held := loadHistory.LoadRange(id, m.now.Add(-b.window*3/2), m.now); held.Complete {
+			level.Write = levelAfterStep(level.Write, held.Min.Write, held.Max.Write, large.Write)
+			level.Read = levelAfterStep(level.Read, held.Min.Read, held.Max.Read, large.Read)
 		}
-		if level != current {
+		if level != r.History.Current() {
 			updated := *r.History
 			updated.SetCurrentLoad(level)
 			r.History = &updated

@@ -11,17 +11,25 @@ import (
 // SustainedLoad returns the region's minimum per-minute load since the given time, looking back at
 // least two minutes. known is false unless the region is among the busiest or was passed to Watch.
 func (s Snapshot) SustainedLoad(id metasrv.RegionID, since, now time.Time) (minLoad load.Load, known bool) {
-	minLoad, _, known = s.LoadRange(id, since, now)
-	return minLoad, known
+	r := s.LoadRange(id, since, now)
+	return r.Min, r.Known
 }
 
-// LoadRange is SustainedLoad, and also returns the highest load of the same minutes.
-func (s Snapshot) LoadRange(id metasrv.RegionID, since, now time.Time) (minLoad, maxLoad load.Load, known bool) {
+// LoadRange is the range of a region's per-minute loads in a period.
+type LoadRange struct {
+	Min, Max load.Load
+	// Known means that the latest minute is recorded, and Complete that all minutes are. The range
+	// covers the minutes since the last gap.
+	Known, Complete bool
+}
+
+// LoadRange returns the range of the minutes that SustainedLoad examines.
+func (s Snapshot) LoadRange(id metasrv.RegionID, since, now time.Time) (r LoadRange) {
 	s.store.mu.Lock()
 	defer s.store.mu.Unlock()
 	b := s.store.busyRegions[id]
 	if b == nil || b.LastMinute > now.Unix() || b.LastMinute < now.Unix()-3*minute {
-		return minLoad, maxLoad, false
+		return r
 	}
 	size := int64(len(b.Minutes))
 	for back := range min(size, b.LastMinute/minute, max(2, (b.LastMinute-since.Unix())/minute)) {
@@ -29,15 +37,16 @@ func (s Snapshot) LoadRange(id metasrv.RegionID, since, now time.Time) (minLoad,
 		mean, recorded := cell.Mean.Load()
 		switch {
 		case !recorded, cell.Peak == load.Unknown: // an inherited load is only an estimate
-			return minLoad, maxLoad, known
-		case known:
-			minLoad = load.Load{Read: min(minLoad.Read, mean.Read), Write: min(minLoad.Write, mean.Write)}
-			maxLoad = load.Load{Read: max(maxLoad.Read, mean.Read), Write: max(maxLoad.Write, mean.Write)}
+			return r
+		case r.Known:
+			r.Min = load.Load{Read: min(r.Min.Read, mean.Read), Write: min(r.Min.Write, mean.Write)}
+			r.Max = load.Load{Read: max(r.Max.Read, mean.Read), Write: max(r.Max.Write, mean.Write)}
 		default:
-			minLoad, maxLoad, known = mean, mean, true
+			r = LoadRange{Min: mean, Max: mean, Known: true}
 		}
 	}
-	return minLoad, maxLoad, known
+	r.Complete = r.Known
+	return r
 }
 
 // recentMinutes is the number of minutes whose mean counts as the latest load.

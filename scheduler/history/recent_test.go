@@ -55,3 +55,19 @@ func TestWatchKeepsSamples(t *testing.T) {
 		t.Errorf("the samples are %+v", s)
 	}
 }
+
+// The minutes of a busy region have no gap at the end of a window.
+func TestLoadRangeIsCompleteOnlyWhileRecorded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, steady)
+		id := clustertest.RegionID(c.CreateTable("t", 1, 1, 2), 0)
+		c.pass(38 * time.Minute)
+		snapshot := c.loop.Snapshot()
+		defer snapshot.Release()
+		for period, want := range map[time.Duration]bool{15 * time.Minute: true, 45 * time.Minute: false} {
+			if r := snapshot.LoadRange(id, time.Now().Add(-period), time.Now()); !r.Known || r.Complete != want {
+				t.Errorf("the range of %s is %+v", period, r)
+			}
+		}
+	})
+}
