@@ -70,7 +70,10 @@ type simulation struct {
 }
 
 func newSimulation(s *Scenario) *simulation {
-	return &simulation{cluster: newCluster(s), curves: newLoadCurves(s), histories: newHistoryRecorder(s), collector: newStatsCollector(), unplaced: map[int]int64{}}
+	return &simulation{
+		cluster: newCluster(s), curves: newLoadCurves(s), histories: newHistoryRecorder(s), collector: newStatsCollector(),
+		unplaced: map[int]int64{},
+	}
 }
 
 // run replays the warm-up period (Scenario.History) and then simulates the scenario. If observe is
