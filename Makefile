@@ -172,12 +172,16 @@ quick: check-fmt ## Vet, and test with -short the packages that the current chan
 	$(call go-test,-suite unmarked -changed $(CHANGES),-short)
 
 .PHONY: test
-test: ## Run the tests of all modules, except those of e2e and simulations (FIRST=n sets the base seed)
+test: ## Run the tests of all modules, except those of e2e, slow-e2e and simulations (FIRST=n sets the base seed)
 	@$(call go-test,-suite test,-count=1)
 
 .PHONY: e2e
 e2e: programs ## Run the tests of whole clusters, and those that start processes (the console's need Chromium)
 	@E2E_BIN=$(BIN) $(call go-test,-suite e2e,-count=1)
+
+.PHONY: slow-e2e
+slow-e2e: programs ## Run the end-to-end tests that need much CPU time
+	@E2E_BIN=$(BIN) $(call go-test,-suite slow-e2e,-count=1)
 
 .PHONY: simulations
 simulations: ## Run the tests that compute for long, such as simulated weeks of the scheduler

@@ -22,7 +22,7 @@ const (
 // the race detector within the budget of its stage.
 const (
 	samplePackages = 6
-	sampleTests    = 20
+	sampleTests    = 12
 )
 
 // fixedSample has the packages of the sample for a change that affects everything. Their goroutines

@@ -81,7 +81,7 @@ func (f fault) buildKV(t *testing.T) []string {
 
 // make conformance shows that the examples pass without these faults.
 func TestPlantedFaultsBreakTheirRules(t *testing.T) {
-	suite.E2E(t)
+	suite.SlowE2E(t)
 	faults := basicFaults
 	if *plantStrict {
 		faults = strictFaults

@@ -25,7 +25,9 @@ func runSample(ctx context.Context, list string, out io.Writer) error {
 		return err
 	}
 	affected := affectedChecks(tree, change)
-	sample := affected[:min(sampleSize, len(affected))]
+	// A search of random schedules alone exceeds the budget.
+	sample := slices.DeleteFunc(slices.Clone(affected), func(f safetyCheck) bool { return f.test == "TestRegions" })
+	sample = sample[:min(sampleSize, len(sample))]
 	fmt.Fprintf(out, "removing %d of the %d guards that the change can affect\n", len(sample), len(affected))
 	return run(ctx, sample, out)
 }

@@ -16,6 +16,15 @@ func E2E(t *testing.T) {
 	}
 }
 
+// SlowE2E marks an end-to-end test that needs five seconds of CPU time or more, and that few
+// changes can break. make slow-e2e runs it.
+func SlowE2E(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("-short leaves out the tests of make slow-e2e")
+	}
+}
+
 // Simulation marks a test that computes for seconds, such as a simulation of days. make simulations
 // runs it.
 func Simulation(t *testing.T) {

@@ -7,12 +7,14 @@ import (
 	"testing"
 
 	"github.com/metasrv/metasrv/internal/loadgen"
+	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // Every measurement of metactl bench works with real members. It leaves nothing behind except what
 // it lists.
 func TestBench(t *testing.T) {
+	suite.SlowE2E(t)
 	t.Parallel()
 	c := newCluster(t, stableLeaderFlag)
 	bench := func(args string) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/clienttest"
+	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -18,6 +19,7 @@ import (
 // begin again. They must report the same changes as watches on a member that never lagged, with no
 // change missing or repeated.
 func TestWatchesAcrossASnapshotInstall(t *testing.T) {
+	suite.SlowE2E(t)
 	// Two members must keep their metasrv leader, also while other tests keep the disk busy.
 	c := prepareCluster(t, t.TempDir(), "--log-entries", "256", stableLeaderFlag)
 	l := newLinks(t, c.members)

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/metasrv/metasrv/internal/seed"
+	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -23,6 +24,7 @@ import (
 //
 // OVERLOAD is a factor for the number of clients, and DURATION how long they send.
 func TestLargeWritesOnSlowDisks(t *testing.T) {
+	suite.SlowE2E(t)
 	clients, lasts := 100*overloadFactor(t), 15*time.Second
 	if d, err := time.ParseDuration(os.Getenv("DURATION")); err == nil {
 		lasts = d

@@ -21,6 +21,7 @@ import (
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/internal/proc"
 	"github.com/metasrv/metasrv/internal/seed"
+	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -44,6 +45,7 @@ type overload struct {
 // memory is only measured. CGROUP is a folder of a cgroup for the member, such as one with limited
 // memory.
 func TestOverload(t *testing.T) {
+	suite.SlowE2E(t)
 	load := overload{connections: 100, watches: 500, requests: 200, writes: 2000, memory: 400 << 20, values: []int{100, 16 << 10}}
 	factor := overloadFactor(t)
 	load.connections, load.watches, load.requests = load.connections*factor, load.watches*factor, load.requests*factor

@@ -15,6 +15,7 @@ import (
 	"github.com/metasrv/metasrv/certs/certstest"
 	"github.com/metasrv/metasrv/certs/rpc"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -62,6 +63,7 @@ func wrongCertificates(t *testing.T, ca *certstest.ExternalCA, id string) map[st
 // While a cluster bootstraps and while a member joins, the status, the logs and a promotion name a
 // faulty certificate. With the right files, the member goes on without a restart.
 func TestFaultyCertificateOfAMemberIsNamed(t *testing.T) {
+	suite.SlowE2E(t)
 	t.Parallel()
 	ca := certstest.NewExternalCA(t, "company")
 	good := func(id string) certs.Files { return ca.Sign(certstest.CertTemplate(id, "member", certstest.Year)) }
@@ -169,6 +171,7 @@ func TestMemberWithoutTheRoleMoves(t *testing.T) {
 // The CA is changed as docs/tls.md says, while a client writes. Its last step closes all
 // connections, because they began with the old certificates.
 func TestChangeOfTheCA(t *testing.T) {
+	suite.SlowE2E(t)
 	t.Parallel()
 	old, next, c := certstest.NewExternalCA(t, "old"), certstest.NewExternalCA(t, "new"), prepareCluster(t, t.TempDir(), "--auth")
 	t.Cleanup(c.end)

@@ -22,6 +22,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/metasrv/internal/workload"
 	"github.com/metasrv/metasrv/internal/links"
 	"github.com/metasrv/metasrv/internal/seed"
+	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
 )
@@ -37,6 +38,7 @@ const (
 // Everything that clients see is linearizable. At the end, every member has everything that was
 // acknowledged.
 func TestSoak(t *testing.T) {
+	suite.SlowE2E(t)
 	s := newSoak(t)
 	var total linear.Report
 	began, rounds := time.Now(), 0

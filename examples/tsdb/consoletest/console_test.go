@@ -23,7 +23,7 @@ var pages = []string{
 }
 
 func TestPagesAndActions(t *testing.T) {
-	suite.E2E(t)
+	suite.SlowE2E(t)
 	t.Parallel()
 	b := startBrowser(t)
 	c := startDatabase(t, 10, "a", "b", markup)

@@ -20,7 +20,7 @@ import (
 
 // Each case frees full disks of the table big. The table small must then take writes again.
 func TestFullDisksCanBeFreed(t *testing.T) {
-	suite.E2E(t)
+	suite.SlowE2E(t)
 	for name, c := range map[string]struct {
 		nodes int
 		free  func(*system)

@@ -16,10 +16,11 @@ type Suite string
 const (
 	Unit        Suite = "test"
 	E2E         Suite = "e2e"
+	SlowE2E     Suite = "slow-e2e"
 	Simulations Suite = "simulations"
 )
 
-var markers = map[string]Suite{"suite.E2E": E2E, "suite.Simulation": Simulations}
+var markers = map[string]Suite{"suite.E2E": E2E, "suite.SlowE2E": SlowE2E, "suite.Simulation": Simulations}
 
 // processTests is the package whose TestMain skips all tests with -short.
 const processTests = "cmd/metasrv/e2e"
