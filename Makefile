@@ -653,7 +653,7 @@ lint: check-nolint ## Lint all modules: bugs, dependency directions, purity of a
 	$(call each-module,$(GOLANGCI) run --config $(LINT_CONFIG) ./...,$(TOOL_MODULES))
 	$(GO) test -C tools/lint ./purity
 	$(GO) build -C tools/lint -o $(BIN)/purity ./purity
-	$(GO) vet -vettool=$(BIN)/purity ./...
+	$(BIN)/purity -test=false ./...
 
 .PHONY: tidy-check
 tidy-check: ## Fail if go mod tidy would change a go.mod or go.sum

@@ -1,8 +1,8 @@
-// Purity is a vet tool that finds nondeterminism in the code that applies raft commands. It reports
+// Purity is a linter that finds nondeterminism in the code that applies raft commands. It reports
 // what standard linters miss: goroutines, channels, map iteration and floating-point arithmetic.
 // .golangci.yml checks imports and calls of package time.
 //
-//	go vet -vettool=bin/purity ./...
+//	bin/purity -test=false ./...
 //
 // To exempt a line that is in fact deterministic, put a comment with the reason above it:
 //
@@ -18,7 +18,7 @@ import (
 	"strings"
 
 	"golang.org/x/tools/go/analysis"
-	"golang.org/x/tools/go/analysis/unitchecker"
+	"golang.org/x/tools/go/analysis/singlechecker"
 )
 
 var (
@@ -35,7 +35,7 @@ var (
 
 var analyzer = &analysis.Analyzer{Name: "purity", Doc: "hold apply code to state in, changes out", Run: run}
 
-func main() { unitchecker.Main(analyzer) }
+func main() { singlechecker.Main(analyzer) }
 
 func run(pass *analysis.Pass) (any, error) {
 	for _, file := range pass.Files {
