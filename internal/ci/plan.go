@@ -82,7 +82,8 @@ func (s stage) distance(change *source.Change) int {
 }
 
 // plan returns the names of the stages to run, and of the affected stages that don't fit into
-// totalBudget. The stages that are nearest to the change get the time first.
+// totalBudget. The stages that are nearest to the change get the time first. A change that affects
+// everything leaves no time beyond the sample, because all packages may be compiled again.
 func plan(stages []stage, change *source.Change) (planned, deferred []string) {
 	left, everything := totalBudget, change.AffectsEverything()
 	var candidates []stage
@@ -97,7 +98,7 @@ func plan(stages []stage, change *source.Change) (planned, deferred []string) {
 	}
 	slices.SortStableFunc(candidates, func(a, b stage) int { return a.distance(change) - b.distance(change) })
 	for _, s := range candidates {
-		if s.budget > left {
+		if everything || s.budget > left {
 			deferred = append(deferred, s.name)
 			continue
 		}

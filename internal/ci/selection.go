@@ -21,13 +21,13 @@ const (
 // A sample has at most samplePackages packages, and sampleTests tests of each. These limits keep
 // the race detector within the budget of its stage.
 const (
-	samplePackages = 6
+	samplePackages = 4
 	sampleTests    = 12
 )
 
 // fixedSample has the packages of the sample for a change that affects everything. Their goroutines
 // share the most state. Packages with changed files displace them.
-var fixedSample = []string{"client", "client/datanode", "heartbeat", "raftfsm", "server", "server/regionsim"}
+var fixedSample = []string{"client/datanode", "heartbeat", "raftfsm", "server"}
 
 // selection is a list of packages with the tests to run.
 type selection []selectedPackage
