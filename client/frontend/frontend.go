@@ -5,6 +5,7 @@ package frontend
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -97,6 +98,14 @@ func (f *Frontend) Routes() *client.RouteCache { return f.routes }
 // Sender sends one attempt of a request to a datanode, together with route.
 type Sender func(ctx context.Context, to *metasrvpb.Peer, route *datanode.Route) error
 
+// NotSent marks the error of a Sender that has certainly sent nothing, so Do knows that the attempt
+// had no effect. Otherwise Do treats it like err, which must not be nil.
+func NotSent(err error) error { return notSentError{err} }
+
+type notSentError struct{ error }
+
+func (e notSentError) Unwrap() error { return e.error }
+
 // Do sends a request to the leader of the region that has key, the values of the table's partition
 // columns. It retries with fresh routes until ctx is done, or for 30 s. Known routes keep working
 // while metasrv is down.
@@ -180,10 +189,18 @@ func (f *Frontend) do(ctx context.Context, table metasrv.TableName, find func(*c
 			return nil, err
 		}
 		err = client.ErrRegionUnavailable.With("region %s has no leader: see metactl region get %s", region.ID, region.ID)
+		sent := false
 		if region.HasLeader() {
 			err = f.sendToLeader(ctx, route, region, func(ctx context.Context, to *metasrvpb.Peer, r *datanode.Route) error {
 				r.SchemaVersion = schema.Version(route.Schema)
-				return request.Attempt(region.ID, region.Leader, func() error { return send(ctx, to, r, route.Schema) })
+				return request.Attempt(region.ID, region.Leader, func() error {
+					err := send(ctx, to, r, route.Schema)
+					if notSent, ok := errors.AsType[notSentError](err); ok {
+						return notSent.Unwrap()
+					}
+					sent = true
+					return err
+				})
 			})
 		}
 		if throttled, ok := client.AsThrottled(err); ok {
@@ -198,7 +215,7 @@ func (f *Frontend) do(ctx context.Context, table metasrv.TableName, find func(*c
 		if !isTransient(err) {
 			return nil, err
 		}
-		mayBeStored = mayBeStored || region.HasLeader() && !request.state.isRead
+		mayBeStored = mayBeStored || sent && !request.state.isRead
 		defer f.refresh(table)
 		return f.routes.Changed(route), err
 	})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 
 	"github.com/metasrv/metasrv"
@@ -162,26 +163,40 @@ func (c *Client) do(ctx context.Context, t *throttle, table, key string, encode 
 	return c.frontend.DoWithSchema(ctx, frontend.TableName(table), frontend.Key(key), c.sender(t, encode, call))
 }
 
+// connect returns the connection to a node, or an error if it is known to be down. A failed call
+// would not prove that nothing was sent.
+func (c *Client) connect(ctx context.Context, to *metasrvpb.Peer) (*grpc.ClientConn, error) {
+	conn, err := c.nodes.Get(conns.NodeFromPeer(to))
+	if err == nil && conn.GetState() == connectivity.TransientFailure {
+		err = c.nodes.Ping(ctx, to) // fails at once, with the cause
+	}
+	return conn, err
+}
+
+// sender returns the function that makes the attempts of one request.
 func (c *Client) sender(t *throttle, encode Encoder, call nodeCall) frontend.SchemaSender {
+	mayBeStored := false
 	return func(ctx context.Context, to *metasrvpb.Peer, route *datanode.Route, s *metasrvpb.TableSchema) error {
-		if err := t.admit(route); err != nil {
+		if err := t.admit(route, mayBeStored); err != nil {
 			return err
 		}
 		data, err := encode(s)
 		if err != nil {
 			return metasrv.ErrInvalidArgument.With("%v", err)
 		}
-		conn, err := c.nodes.Get(conns.NodeFromPeer(to))
-		if err == nil {
-			err = call(ctx, conn, route, data)
+		conn, err := c.connect(ctx, to)
+		if err != nil {
+			return frontend.NotSent(err)
 		}
+		err = call(ctx, conn, route, data)
 		if err == nil {
 			return nil
 		}
 		if throttled, ok := client.AsThrottled(err); ok {
-			t.backOff(route, throttled)
+			t.backOff(route, throttled, mayBeStored)
 			return throttled
 		}
+		mayBeStored = t == c.writeThrottle
 		for _, known := range []*metasrv.Error{ErrRefused, ErrResultLost, metasrv.ErrNodeLacksAbility} {
 			if client.Reason(err) == known.Reason {
 				return known.With("%s", status.Convert(err).Message())

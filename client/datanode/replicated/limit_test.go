@@ -108,16 +108,16 @@ func TestBackoffCoversOneTableOnOneNode(t *testing.T) {
 			return &datanode.Route{RegionId: uint64(metasrv.NewRegionID(table, region)), NodeId: node}
 		}
 		var writes throttle
-		writes.backOff(routeTo(1, 0, 1), &client.ThrottledError{RetryAfter: time.Minute})
-		if err := errors.Join(writes.admit(routeTo(2, 0, 1)), writes.admit(routeTo(1, 0, 2))); err != nil {
+		writes.backOff(routeTo(1, 0, 1), &client.ThrottledError{RetryAfter: time.Minute}, false)
+		if err := errors.Join(writes.admit(routeTo(2, 0, 1), false), writes.admit(routeTo(1, 0, 2), false)); err != nil {
 			t.Errorf("another table or node: %v", err)
 		}
 		route := routeTo(1, 1, 1)
-		if err := writes.admit(route); !errors.Is(err, client.ErrThrottled) {
+		if err := writes.admit(route, false); !errors.Is(err, client.ErrThrottled) {
 			t.Errorf("another region of the table: %v", err)
 		}
 		time.Sleep(maxBackoff)
-		if err := writes.admit(route); err != nil || route.UnsentRequests != 1 {
+		if err := writes.admit(route, false); err != nil || route.UnsentRequests != 1 {
 			t.Errorf("after the backoff: %v, with %d unsent requests", err, route.UnsentRequests)
 		}
 	})
