@@ -20,12 +20,13 @@ func (a *app) tableAlterCommand() *cobra.Command {
 		func(ctx context.Context, c *client.Client, name metasrv.TableName) error {
 			req.TableName = tableNameToProto(name)
 			req.TableId = pinTable(ctx, c, req.TableName, req.TableId)
+			a.printWarnings(setWarnings(req.Changes)) // a mistyped key may be why the request fails
 			unknown := unknownUnsetKeys(ctx, c, req)
 			resp, err := c.Catalog().ChangeTable(ctx, req)
 			if err != nil {
 				return err
 			}
-			a.printWarnings(slices.Concat(resp.GetWarnings(), unsetWarnings(unknown, resp.GetTable()), setWarnings(req.Changes)))
+			a.printWarnings(slices.Concat(resp.GetWarnings(), unsetWarnings(unknown, resp.GetTable())))
 			return a.printResponse(resp, func(w *output.Printer) {
 				for _, change := range req.Changes {
 					w.Printf("%s.\n", describeTableChange(change))
