@@ -16,6 +16,8 @@ const (
 	toleratedPastPeak = 1.1
 	// burstMargin is about the error of the estimated height of a burst.
 	burstMargin = 0.2
+	// A burst of dominantBurst of a node's capacity decides its peak, however low its mean is.
+	dominantBurst = 0.4
 	// A node has dormant load if its past peak is dormantLoad above its expected peak.
 	dormantLoad = 0.15
 )
@@ -76,9 +78,8 @@ func (p *plan) needsItsRoom(from, to int) bool {
 	if target.burst == 0 || !source.live || !target.live {
 		return false
 	}
-	inBurst := func(n *node) float32 { return (mean(n.load[:load.Samples]) + n.burst) / n.capacity }
-	worst := max(inBurst(source), float32(p.cluster.Nodes[from].Utilisation))
-	return inBurst(target) > max(overloadThreshold, worst-burstMargin)
+	worst := max(source.inBurst(), float32(p.cluster.Nodes[from].Utilisation))
+	return target.inBurst() > max(overloadThreshold, worst-burstMargin)
 }
 
 // relievesAtOnce reports whether a change takes a notable load from a hot node.
@@ -114,7 +115,7 @@ func (p *plan) raisesPeak(from, to int, d *loadDelta) bool {
 		return false
 	}
 	record := min(OverloadedUtilisation, p.highestPeak)
-	harmless := peaks{latest: record, soon: record, ever: toleratedPastPeak, allBursts: 1}
+	harmless := peaks{latest: record, soon: record, ever: toleratedPastPeak, oneBurst: record, allBursts: 1}
 	if b.peaks().ever-b.peak > dormantLoad {
 		// Load that has come and gone may come again, as with a new table each day.
 		harmless.ever = record
@@ -126,6 +127,9 @@ func (p *plan) raisesPeak(from, to int, d *loadDelta) bool {
 	if !p.hasLargeBursts(d) {
 		after.allBursts = 0 // only large bursts must stay apart
 	}
+	if max(a.burst/a.capacity, b.burst/b.capacity) < dominantBurst || a.surging || b.surging {
+		after.oneBurst = 0
+	}
 	return after.max(limit) != limit
 }
 
@@ -135,16 +139,21 @@ func (p *plan) hasLargeBursts(d *loadDelta) bool {
 }
 
 // peaks has the highest utilisation of a node: in the last minutes, in the forecast, in the
-// forecast or the past as it really was, and if all large bursts came at once.
-type peaks struct{ latest, soon, ever, allBursts float32 }
+// forecast or the past as it really was, in its largest burst, and if all large bursts came at
+// once.
+type peaks struct{ latest, soon, ever, oneBurst, allBursts float32 }
 
 func (n *node) peaks() peaks {
 	soon := maxOf(n.load[load.Samples:load.Points])
-	return peaks{n.latest / n.capacity, soon / n.capacity, max(soon, maxOf(n.past[:])) / n.capacity, n.load[burstPoint] / n.capacity}
+	ever := max(soon, maxOf(n.past[:]))
+	return peaks{n.latest / n.capacity, soon / n.capacity, ever / n.capacity, n.inBurst(), n.load[burstPoint] / n.capacity}
 }
 
+// inBurst returns the node's utilisation if its largest burst adds to its mean load.
+func (n *node) inBurst() float32 { return (mean(n.load[:load.Samples]) + n.burst) / n.capacity }
+
 func (a peaks) max(b peaks) peaks {
-	return peaks{max(a.latest, b.latest), max(a.soon, b.soon), max(a.ever, b.ever), max(a.allBursts, b.allBursts)}
+	return peaks{max(a.latest, b.latest), max(a.soon, b.soon), max(a.ever, b.ever), max(a.oneBurst, b.oneBurst), max(a.allBursts, b.allBursts)}
 }
 
 // maxOf is slices.Max without the handling of NaN, which takes most of its time.

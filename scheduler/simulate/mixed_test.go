@@ -14,6 +14,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/internal/seed"
+	"github.com/metasrv/metasrv/internal/suite"
 	"github.com/metasrv/metasrv/scheduler/balance"
 	"github.com/metasrv/metasrv/scheduler/load"
 )
@@ -47,6 +48,20 @@ func TestMixedScenarios(t *testing.T) {
 	checkThresholds(t, threshold{name, float64(undone.Load()), 0.02 * float64(moves.Load())})
 }
 
+func TestMixedScenariosThatOnceFailed(t *testing.T) {
+	suite.Simulation(t)
+	skipUnderRace(t)
+	for name, n := range map[string]uint64{
+		"a split begins after exactly an hour": 2010,
+		"a node with one huge burst is filled": 2046,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			checkMixedScenario(t, n)
+		})
+	}
+}
+
 // checkMixedScenario checks the properties that hold for each single scenario.
 func checkMixedScenario(t *testing.T, n uint64) *Result {
 	s := mixedScenario(t, n)
@@ -58,7 +73,12 @@ func checkMixedScenario(t *testing.T, n uint64) *Result {
 	}
 	var watch overloadWatch
 	r := playProduction(s, func(live *productionPolicy) Policy {
-		return watch.wrap(live.decide, live.scheduler.OverloadReason)
+		decide := func(at int64, c *balance.Cluster) []balance.Decision {
+			decided := live.decide(at, c)
+			c.Pending = live.pendingDecisions() // decide starts splits, and doesn't return them
+			return decided
+		}
+		return watch.wrap(decide, live.scheduler.OverloadReason)
 	})
 	still := playWithoutBalance(s)
 	t.Logf("SEED=%d: with/without balance: overload %.1f/%.1f, p99 %.3f/%.3f, hot %.3f/%.3f, moves %d/%d, splits %d/%d; %d undone, %.0f GB, %d leads (%s)",
