@@ -76,9 +76,10 @@ func TestWriteEndsAsThrottledOnlyIfNoAttemptWasSent(t *testing.T) {
 }
 
 // overload sends ten times the write limit in an open loop, around a disruption. Each write must
-// either succeed, or be refused without an effect.
+// either succeed, or be refused without an effect. The load outlasts a write's retries, and is high
+// enough to starve them unless they go first.
 func (c *cluster) overload(disrupt func()) {
-	const limit, rate, seconds = 4, 40, 45
+	const limit, rate, seconds = 10, 100, 40
 	c.setLimit(schema.OptionMaxWCUs, limit)
 	var work sync.WaitGroup
 	var admitted, unknown atomic.Int64
@@ -113,9 +114,16 @@ func TestThrottledWritesHaveKnownOutcomesInAFailover(t *testing.T) {
 	})
 }
 
-func TestThrottledWritesHaveKnownOutcomesInASplit(t *testing.T) {
+func TestThrottledWritesHaveKnownOutcomesInSplitsAndMerges(t *testing.T) {
 	suite.Simulation(t)
 	simulate(t, 1, func(t *testing.T, c *cluster) {
-		c.overload(func() { c.await(c.Metasrv().SplitRegion(t.Context(), c.firstRegion("t"))) })
+		c.overload(func() {
+			for range 2 {
+				c.await(c.Metasrv().SplitRegion(t.Context(), c.firstRegion("t")))
+				c.awaitInSync()
+				c.await(c.Metasrv().MergeRegions(t.Context(), c.firstRegion("t"), 0))
+				c.awaitInSync()
+			}
+		})
 	})
 }
