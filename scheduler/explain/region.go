@@ -70,6 +70,9 @@ func Of(v state.View, id metasrv.RegionID, now time.Time) (*Region, error) {
 	if explained.Running == 0 {
 		explained.Stays = h.reasonsNotMoving(now)
 	}
+	if err := explained.addViolations(v, id.Table(), h.settings.Rules); err != nil {
+		return nil, err
+	}
 	return explained, nil
 }
 
