@@ -55,18 +55,6 @@ func (c Cluster) shortageOf(now time.Time, p *pool, joining []Node, times Timing
 	return s
 }
 
-// shortageOfEmpty returns what a pool needs that had no datanode in the survey. It waits for silent
-// and dead datanodes, which may belong to the pool.
-func (c Cluster) shortageOfEmpty(now time.Time, p *pool) shortage {
-	if c.Silent+len(c.Dead) > 0 {
-		return shortage{}
-	}
-	need := p.selectors[0].need
-	joined := len(c.nodesOf(need))
-	why := fmt.Sprintf("a table needs datanodes %s, and the cluster has %d", need.Phrase(), joined)
-	return shortage{Advice: Advice{Kind: kindAdd, Cause: causeNodeCount, Needed: now, Why: why}, pool: p, count: p.maxReplicas - joined}
-}
-
 // roundUp converts a fractional number of datanodes to a count. It ignores rounding errors.
 func roundUp(nodes float64) int { return int(math.Ceil(min(nodes, decision.MaxDatanodes) - 1e-9)) }
 

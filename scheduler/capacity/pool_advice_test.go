@@ -44,7 +44,8 @@ func TestAdviceForAnEmptyPoolEndsWithItsRule(t *testing.T) {
 		rule := &metasrvpb.PlacementRule{Name: "law", Require: labelsOf("country=de")}
 		p.configure(&storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_Rule{Rule: rule}})
 		p.advanceTime(warmUp + 2*time.Minute)
-		p.wantLatest(stateRunning, "a table needs datanodes with country=de, and the cluster has 0; the cluster needs 2 more with country=de")
+		p.wantLatest(stateRunning, `table greptime.public.t needs datanodes with country=de (rule "law"), and the cluster has 0`)
+		p.wantLatest(stateRunning, "the cluster needs 2 more with country=de")
 		p.configure(&storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_RemoveRule{RemoveRule: rule.Name}})
 		p.advanceTime(2 * time.Minute)
 		p.wantLatest(stateExpired, "have changed since")

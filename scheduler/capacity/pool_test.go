@@ -140,6 +140,17 @@ func TestAdviceWithinPools(t *testing.T) {
 		"a leader rule that no datanode matches": {func(l *layout) {
 			l.table(tableLayout{rules: []placement.Rule{{Leaders: true, Require: labelsOf("zone=d")}}}, zones(l, 1, 1, 1)...)
 		}, "needs 1 more in zone d"},
+		"only rules that select the datanodes are named": {func(l *layout) {
+			l.table(tableLayout{rules: []placement.Rule{
+				{Name: "a", Require: labelsOf("x=1")}, {Name: "b", Spread: "room"},
+				{Name: "c", Forbid: labelsOf("y=1")}, {Name: "d", Require: labelsOf("z=1"), Leaders: true},
+			}}, l.add(3))
+		}, `a table needs datanodes with x=1 without y=1 (rule "a", rule "c"), and`},
+		"tables with different abilities share new datanodes": {func(l *layout) {
+			z := zones(l, 1, 1, 1)
+			l.table(tableLayout{rules: requires("tier=hot")}, z...)
+			l.table(tableLayout{rules: requires("tier=hot"), abilities: metasrvpb.AbilitiesOf(metasrvpb.Ability_ABILITY_TTL)}, z[:2]...)
+		}, "needs 3 more with tier=hot and the ability ttl"},
 		"rules that require two zones": {func(l *layout) {
 			l.table(tableLayout{rules: append(requires("zone=a"), requires("zone=b")...)}, zones(l, 1, 1, 1)...)
 		}, ""},

@@ -5,8 +5,6 @@ import (
 	"iter"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/placement"
@@ -28,7 +26,7 @@ type survey struct {
 	at    time.Time
 	pools []*pool
 	// emptyPools has the pools that tables need, but that have no datanode.
-	emptyPools []*pool
+	emptyPools []emptyPool
 	// storedRules has the placement rules at the time of the scan.
 	storedRules []*metasrvpb.PlacementRule
 	// totals has the demand of each datanode's replicas. busiest has the highest load of a replica.
@@ -107,6 +105,9 @@ func (s *surveyor) addNode(n Node, replicas iter.Seq[replica]) {
 		if !known {
 			i = len(sums)
 			indexes[key], sums = i, append(sums, sum{role: key})
+			if p := r.class.emptyPool; p != nil {
+				s.addEmptyPool(*p, r.region.Table())
+			}
 		}
 		total, busiest = total.plus(1, demand{load, r.bytes, 1, r.reserved}), max(busiest, load)
 		servable := 1.0 // no added datanode serves what exceeds a whole datanode
@@ -123,22 +124,7 @@ func (s *surveyor) addNode(n Node, replicas iter.Seq[replica]) {
 	s.totals[n.ID], s.busiest[n.ID] = total, busiest
 	for _, of := range sums {
 		of.class.confine(n, of.leads, of.reads, of.stored)
-		s.addEmptyPool(of.class.emptyPool)
 	}
-}
-
-// addEmptyPool records that a replica needs p, which may be nil.
-func (s *surveyor) addEmptyPool(p *pool) {
-	if p == nil {
-		return
-	}
-	for _, known := range s.emptyPools {
-		if proto.Equal(known.selectors[0].need, p.selectors[0].need) {
-			known.maxReplicas = max(known.maxReplicas, p.maxReplicas)
-			return
-		}
-	}
-	s.emptyPools = append(s.emptyPools, p)
 }
 
 func (s *surveyor) finish() *survey {

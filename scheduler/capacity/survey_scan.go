@@ -57,6 +57,9 @@ func (l *Loop) addSurvey(ctx context.Context, view state.View, settings decision
 			}
 		})
 	}
+	if err := s.nameTables(view); err != nil {
+		return err
+	}
 	result := s.finish()
 	l.lastSurvey.Store(result)
 	o.survey = *result

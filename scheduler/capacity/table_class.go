@@ -15,7 +15,7 @@ type tableClass struct {
 	// tier has the datanodes that the tables may use. leaders has the datanodes that may lead.
 	tier, leaders *pool
 	// emptyPool has the requirements that only new datanodes can meet, or is nil.
-	emptyPool *pool
+	emptyPool *emptyPool
 	// maxCapacity is the capacity of the tier's largest datanode.
 	maxCapacity float64
 	// slots has a pool for each replica of a region. Spreading confines that replica to it.
@@ -28,11 +28,13 @@ func (s *surveyor) newTableClass(rules []int, abilities metasrvpb.AbilitySet, fa
 	all := selector{need: &metasrvpb.PoolNeed{Abilities: abilities.List()}}
 	leaders := all
 	var spread []string
+	var replicaRules []int
 	for _, i := range rules {
 		rule := &s.rules[i]
 		leaders = leaders.following(rule)
 		if !rule.Leaders {
 			all, spread = all.following(rule), append(spread, rule.Spread)
+			replicaRules = append(replicaRules, i)
 		}
 	}
 	c := &tableClass{tier: s.poolOf(all), leaders: s.poolOf(leaders), pinned: map[metasrv.NodeID]*pool{}}
@@ -41,7 +43,7 @@ func (s *surveyor) newTableClass(rules []int, abilities metasrvpb.AbilitySet, fa
 		c.leaders = c.tier
 	}
 	c.slots = slices.Repeat([]*pool{c.tier}, max(1, factor))
-	c.emptyPool = cmp.Or(s.emptyPoolOf(all, len(c.slots)), s.emptyPoolOf(leaders, 1))
+	c.emptyPool = cmp.Or(s.emptyPoolOf(all, replicaRules, len(c.slots)), s.emptyPoolOf(leaders, rules, 1))
 	nodes := slices.DeleteFunc(slices.Clone(s.nodes), func(n Node) bool { return !c.tier.members[n.ID] })
 	if len(nodes) == 0 {
 		return c
@@ -56,15 +58,6 @@ func (s *surveyor) newTableClass(rules []int, abilities metasrvpb.AbilitySet, fa
 	}
 	s.spreadOverNodes(c, nodes)
 	return c
-}
-
-// emptyPoolOf returns a pool for some replicas of each region, if only new datanodes can match the
-// selector. Otherwise it returns nil.
-func (s *surveyor) emptyPoolOf(of selector, replicas int) *pool {
-	if slices.ContainsFunc(s.nodes, func(n Node) bool { return !n.Leaving && of.matches(n) }) || !of.isSatisfiable() {
-		return nil
-	}
-	return &pool{selectors: []selector{of}, maxReplicas: replicas}
 }
 
 // following returns s, narrowed to the datanodes that a rule allows.
