@@ -29,6 +29,10 @@ func (a *app) tableAlterCommand() *cobra.Command {
 			a.printWarnings(slices.Concat(resp.GetWarnings(), unsetWarnings(unknown, resp.GetTable())))
 			return a.printResponse(resp, func(w *output.Printer) {
 				for _, change := range req.Changes {
+					// Scripts get one line for each change.
+					if unset := change.GetUnsetOption(); unset != nil && w.Terminal && slices.Contains(unknown, unset.Key) {
+						continue
+					}
 					w.Printf("%s.\n", describeTableChange(change))
 				}
 				t := resp.GetTable()

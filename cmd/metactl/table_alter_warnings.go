@@ -20,6 +20,8 @@ func unknownUnsetKeys(ctx context.Context, c *client.Client, req *metasrvpb.Chan
 		if set := change.GetSetOption(); set != nil {
 			seen[set.Key] = true
 		}
+	}
+	for _, change := range req.Changes {
 		if unset := change.GetUnsetOption(); unset != nil && !seen[unset.Key] {
 			seen[unset.Key] = true
 			keys = append(keys, unset.Key)
