@@ -10,6 +10,7 @@ import (
 	"os/signal"
 	"syscall"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/datanode/replicated"
 	"github.com/metasrv/metasrv/client/frontend"
 )
@@ -44,9 +45,7 @@ func run(cfg replicated.Config, args []string) error {
 func request(ctx context.Context, db *replicated.Client, args []string) error {
 	switch {
 	case len(args) == 2 && args[0] == "create":
-		table := frontend.KeyValueTable(args[1], 8, 3) // 8 regions, 3 replicas
-		table.MinInSyncReplicas = 2                    // each write is on at least 2 of them
-		return db.CreateTable(ctx, table)
+		return create(ctx, db, args[1])
 	case len(args) == 4 && args[0] == "put":
 		_, err := db.Write(ctx, args[1], args[2], []byte(args[3]))
 		return err
@@ -58,4 +57,16 @@ func request(ctx context.Context, db *replicated.Client, args []string) error {
 		return err
 	}
 	return errors.New("usage: kv [flags] serve | create TABLE | put TABLE KEY VALUE | get TABLE KEY")
+}
+
+func create(ctx context.Context, db *replicated.Client, name string) error {
+	table := frontend.KeyValueTable(name, 8, 3) // 8 regions, 3 replicas
+	table.MinInSyncReplicas = 2                 // each write is on at least 2 of them
+	err := db.CreateTable(ctx, table)
+	if errors.Is(err, metasrv.ErrClusterVersion) || errors.Is(err, metasrv.ErrNodeLacksAbility) {
+		fmt.Fprintln(os.Stderr, "kv: warning: creating the table without a minimum of in-sync replicas, because the cluster is not fully upgraded")
+		table.MinInSyncReplicas = 0
+		return db.CreateTable(ctx, table)
+	}
+	return err
 }
