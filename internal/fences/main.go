@@ -126,7 +126,7 @@ var safetyChecks = slices.Concat([]safetyCheck{
 	{
 		name:   "a target in package replicated notices a rollback of its source",
 		module: ".", file: "client/datanode/replicated/progress.go", pkg: "./client/datanode/replicated", test: "TestFillAgainstAModel",
-		original: `previous != p.applied`, mutated: "false",
+		original: `previous != p.applied`, mutated: "false && previous != p.applied",
 	},
 	{
 		name:   "a lease is waited for until its node has replaced it",
