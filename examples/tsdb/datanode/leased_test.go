@@ -50,6 +50,12 @@ func startLeased(t *testing.T, nodes int, replicas uint32) *leasedCluster {
 	for _, n := range c.nodes {
 		n.awaitServing(t)
 	}
+	// If a node registers before a new cluster has raised its version, metasrv records its leases
+	// only with a later heartbeat.
+	eventually(t, "metasrv knows that all nodes keep leases", func() bool {
+		resp, err := c.Cluster().ListNodes(t.Context(), &metasrvpb.ListNodesRequest{})
+		return err == nil && !slices.ContainsFunc(resp.GetNodes(), func(n *metasrvpb.Node) bool { return !n.GetKeepsLeases() })
+	})
 	c.create(replicas)
 	return c
 }
