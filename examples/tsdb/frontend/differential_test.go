@@ -163,7 +163,7 @@ func TestAgainstRecordedAnswers(t *testing.T) {
 	}, loadRecording(t, sampleFile)))
 }
 
-func TestEachFunctionIsComparedOrRefused(t *testing.T) {
+func TestEachFunctionIsComparedOrWarns(t *testing.T) {
 	compared, callPattern := map[string]bool{}, regexp.MustCompile(`(\w+)\(|\b(BETWEEN|CASE|DIV|IN|LIKE|XOR) `)
 	for _, c := range sqltest.Forms() {
 		if !c.MayRefuse {
@@ -172,12 +172,16 @@ func TestEachFunctionIsComparedOrRefused(t *testing.T) {
 			}
 		}
 	}
-	s := start(t, 0)
+	db := start(t, 0).openConnection()
 	for _, name := range expr.Names() {
-		if !compared[name] {
-			_, err := tryQuery(s.db, "SELECT `"+name+"`(1)")
-			if !isRefusal(err) || !strings.Contains(err.Error(), "the function "+strings.ToUpper(name)) {
-				t.Errorf("%s is neither in forms.txt nor refused: %v", name, err)
+		for count := 0; count <= 3 && !compared[name]; count++ {
+			call := "`" + name + "`(" + strings.Join(slices.Repeat([]string{"NULL"}, count), ", ") + ")"
+			if _, err := sqltest.Ask(t.Context(), db, "SELECT "+call+", "+call); err != nil {
+				continue
+			}
+			warnings, err := sqltest.Ask(t.Context(), db, "SHOW WARNINGS")
+			if err != nil || strings.Count(string(warnings), strings.ToUpper(name)+" is not tested") != 1 {
+				t.Errorf("%s is not in forms.txt, and has the warnings %q: %v", call, warnings, err)
 			}
 		}
 	}

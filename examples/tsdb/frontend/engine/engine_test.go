@@ -274,7 +274,7 @@ func TestRefusals(t *testing.T) {
 					t.Errorf("%s:\n got %d %q\nwant %d …%s…", c.statement, e.Number, e.Message, c.code, c.says)
 				}
 			}
-			execFails(t, db, "SELECT LOAD_FILE('rows.csv')", "LOAD_FILE is not supported")
+			checkResults(t, db, []queryCase{{"SELECT LOAD_FILE('rows.csv') IS NULL", "1"}})
 			if got := query(t, db, "SELECT k, s FROM t"); got != "1|old" {
 				t.Errorf("refused statements stored %s", got)
 			}

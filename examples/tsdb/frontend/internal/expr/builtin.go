@@ -14,30 +14,70 @@ import (
 
 var builtins = function.NewRegistry()
 
+// engineShape returns the shape in which the engine's function gets the argument.
+func (a *argument) engineShape() shape {
+	switch a.param {
+	case 's':
+		return textShape
+	case 'j':
+		return jsonShape
+	case '_', 'v':
+		return a.shape
+	}
+	return a.target
+}
+
+// instantiate makes the engine's function of the same name, which reads its arguments from a row.
+func (c *Call) instantiate() bool {
+	fields := make([]sql.Expression, len(c.args))
+	for i := range c.args {
+		fields[i] = expression.NewGetField(i, c.args[i].engineShape().sqlType(), "", true)
+	}
+	var err error
+	c.builtin, err = builtins[c.name].NewInstance(fields)
+	c.fail(err)
+	return err == nil
+}
+
 // builtin calls the engine's function of the same name, with converted arguments.
 func builtin(c *Call) Value {
-	row, fields := make(sql.Row, len(c.args)), make([]sql.Expression, len(c.args))
+	row := make(sql.Row, len(c.args))
 	for i, a := range c.args {
-		s := a.target
-		switch a.param {
+		switch s := a.engineShape(); a.param {
 		case 's':
-			s, row[i] = textShape, c.text(i)
+			row[i] = c.text(i)
 		case 'j':
-			s, row[i] = jsonShape, c.document(i)
+			row[i] = c.document(i)
 		default:
 			row[i] = toEngine(c.as(i, s), s)
 		}
-		if c.builtin == nil {
-			fields[i] = expression.NewGetField(i, s.sqlType(), "", false)
-		}
 	}
-	if c.builtin == nil {
-		var err error
-		if c.builtin, err = builtins[c.name].NewInstance(fields); err != nil {
-			return c.fail(err)
-		}
+	if c.err != nil || c.builtin == nil && !c.instantiate() {
+		return nil
 	}
 	return c.check(c.builtin.Eval(c.ctx, row))
+}
+
+// uncompared defines each function of the engine that the table of functions lacks.
+var uncompared = definition{"?_*", engineResult, func(c *Call) Value {
+	if c.generation == 1 {
+		warnOnce(c.ctx, "the function "+strings.ToUpper(c.name)+" is not tested against MySQL, and its result may differ")
+	}
+	return builtin(c)
+}}
+
+func engineResult(c *Call) shape {
+	if !c.instantiate() {
+		return shape{}
+	}
+	return shapeOfType(c.builtin.Type())
+}
+
+// warnOnce adds a warning, unless the statement has it already.
+func warnOnce(ctx *sql.Context, message string) {
+	if ctx != nil && !slices.ContainsFunc(ctx.Warnings(), func(w *sql.Warning) bool { return w.Message == message }) {
+		ctx.Warn(mysql.ERNotSupportedYet, "%s", message)
+	}
 }
 
 // These functions depend on the session or on chance. The engine evaluates them.
@@ -56,7 +96,7 @@ func IsLeftToEngine(name string) bool {
 // IsVolatile reports whether each call of the named function may have another result.
 func IsVolatile(name string) bool { return slices.Contains(volatileFunctions, name) }
 
-// Names returns the functions of the engine and of this package, including the refused ones.
+// Names returns the functions of the engine and of this package.
 func Names() []string {
 	names := slices.Concat(slices.Collect(maps.Keys(builtins)), slices.Collect(maps.Keys(functions)),
 		slices.Collect(maps.Keys(aggregates)), sessionFunctions, volatileFunctions)
@@ -65,21 +105,15 @@ func Names() []string {
 	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return !isName(name) })
 }
 
-func unknownFunction(name string) error {
-	instead := "select its arguments, and compute it in the client"
-	switch {
-	case slices.Contains([]string{"addtime", "subtime", "makedate", "period_add"}, name):
-		instead = "add an INTERVAL"
+// lookUp returns the definition of a function or an operator.
+func lookUp(name string) (definition, error) {
+	switch d, ok := functions[name]; {
+	case ok:
+		return d, nil
 	case name == "date_trunc" || name == "time_bucket":
-		instead = "use DATE_FORMAT, or UNIX_TIMESTAMP(ts) DIV seconds * seconds"
+		return d, Refuse("the function "+strings.ToUpper(name), "use DATE_FORMAT, or UNIX_TIMESTAMP(ts) DIV seconds * seconds")
 	case builtins[name] == nil:
-		return mysql.NewSQLError(erUnknownFunction, "42000", "function: '%s' not found", name)
-	case name == "first" || name == "last":
-		instead = "use FIRST_VALUE(…) OVER (ORDER BY …), or ORDER BY with LIMIT 1"
-	case name == "datetime":
-		instead = "use TIMESTAMP"
-	case strings.HasPrefix(name, "json_"):
-		instead = "use JSON_EXTRACT, JSON_OBJECT and JSON_ARRAY"
+		return d, mysql.NewSQLError(erUnknownFunction, "42000", "function: '%s' not found", name)
 	}
-	return Refuse("the function "+strings.ToUpper(name), instead)
+	return uncompared, nil
 }

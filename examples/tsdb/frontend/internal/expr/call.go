@@ -80,9 +80,9 @@ var _ sql.FunctionExpression = (*Call)(nil)
 
 // New returns a call of the function or operator with the given lower-case name.
 func New(name string, args ...sql.Expression) (sql.Expression, error) {
-	d, ok := functions[name]
-	if !ok {
-		return nil, unknownFunction(name)
+	d, err := lookUp(name)
+	if err != nil {
+		return nil, err
 	}
 	return newCall(name, d, args...)
 }

@@ -2,6 +2,7 @@ package expr
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"math"
 	"math/big"
@@ -44,6 +45,8 @@ func fromEngine(v Value, s shape) (Value, error) {
 		v = float64(x)
 	case []byte:
 		v = string(x)
+	case types.GeometryValue:
+		v = string(x.Serialize())
 	}
 	return convert(v, s, s)
 }
@@ -51,6 +54,10 @@ func fromEngine(v Value, s shape) (Value, error) {
 // toEngine is the reverse of fromEngine.
 func toEngine(v Value, s shape) Value {
 	if text, ok := v.(string); ok && s.kind == kindBytes {
+		if s.isGeometry {
+			v, _, _ = types.GeometryType{}.Convert(context.Background(), text) // the engine has serialized it
+			return v
+		}
 		return []byte(text)
 	}
 	return v

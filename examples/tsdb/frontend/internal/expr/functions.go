@@ -160,6 +160,9 @@ var functions = byName(map[string]definition{
 	"is_ipv6":        {"b", anInt, func(c *Call) Value { return len(c.address()) == 16 }},
 	"is_uuid":        {"u", anInt, builtin},
 
+	// SQL may read no file of the server. MySQL returns NULL for such a file.
+	"load_file": {"b", aBlob, func(*Call) Value { return nil }},
+
 	// Times
 	"now, current_timestamp, localtime, localtimestamp, utc_timestamp": current("?_", kindDatetime),
 

@@ -62,6 +62,8 @@ type shape struct {
 	isMixed bool
 	// isEnum marks text that would count as its position in arithmetic.
 	isEnum bool
+	// isGeometry marks bytes that the engine holds as a spatial value.
+	isGeometry bool
 	// Of two texts, the one with the greater strength decides the collation.
 	collation sql.CollationID
 	strength  uint8
@@ -139,6 +141,8 @@ func shapeOfType(t sql.Type) shape {
 		return shape{kind: kindTime}
 	case q == sqltypes.TypeJSON:
 		return jsonShape
+	case q == sqltypes.Geometry:
+		return shape{kind: kindBytes, isGeometry: true}
 	case sqltypes.IsBinary(q):
 		return bytesShape
 	}
@@ -157,6 +161,8 @@ func (s shape) sqlType() sql.Type {
 		return types.MustCreateDatetimeType(sqltypes.Datetime, int(s.scale))
 	case s.kind == kindText:
 		return types.CreateLongText(cmp.Or(s.collation, sql.Collation_Default))
+	case s.isGeometry:
+		return types.GeometryType{}
 	case s.isSingle:
 		return types.Float32
 	}
