@@ -422,6 +422,12 @@ tsdb-query: ## Measure queries over a million rows in the example database and i
 	$(GO) build -C examples/tsdb -o $(BIN)/ ./cmd/tsdb ./querybench
 	$(BIN)/querybench -metasrv $(BIN)/metasrv -tsdb $(BIN)/tsdb -old-datanode '$(OLD_DATANODE)'
 
+.PHONY: tsdb-ingest
+tsdb-ingest: ## Measure what a sample of Prometheus costs in the example database (INGEST_FLAGS='-hosts 10 -scrapes 40')
+	@$(GO) build -o $(BIN)/ ./cmd/metasrv
+	$(GO) build -C examples/tsdb -o $(BIN)/ ./cmd/tsdb ./internal/ingestbench
+	for samples in 2000 500; do $(BIN)/ingestbench -metasrv $(BIN)/metasrv -tsdb $(BIN)/tsdb -samples $$samples $(INGEST_FLAGS); done
+
 .PHONY: demo
 demo: ## Show a whole cluster surviving the loss of its leader, of a datanode and of all members, then end it
 	@echo 'Building metasrv (1 of 2). The first build downloads and compiles its libraries, which takes minutes.'

@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/metasrv/metasrv/client"
-
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/mariadb"
 )
@@ -40,7 +38,10 @@ func withServers(ctx context.Context, cfg config, use func(*servers) error) (err
 		return err
 	}
 	defer c.Kill()
-	if err := startCluster(ctx, c, cfg.oldDatanode); err != nil {
+	for _, d := range c.Datanodes {
+		d.ReleaseBinary = cfg.oldDatanode
+	}
+	if err := c.StartAll(ctx); err != nil {
 		return err
 	}
 	db, err := c.Frontends[0].OpenDB("public")
@@ -62,23 +63,4 @@ func withServers(ctx context.Context, cfg config, use func(*servers) error) (err
 		return err
 	}
 	return errors.Join(use(s), s.tsdb.conn.Close(), s.mariadb.conn.Close())
-}
-
-func startCluster(ctx context.Context, c *local.Cluster, oldDatanode string) error {
-	err := errors.Join(c.StartMember(c.Members[0]), c.StartFrontend(c.Frontends[0]))
-	for _, d := range c.Datanodes {
-		d.ReleaseBinary = oldDatanode
-		err = errors.Join(err, c.StartDatanode(d))
-	}
-	if err != nil {
-		return err
-	}
-	cl, err := client.New(client.Config{Endpoints: c.Endpoints()})
-	if err != nil {
-		return err
-	}
-	defer func() { _ = cl.Close() }()
-	return c.Wait(ctx, "live datanodes and a frontend", func() bool {
-		return local.CountLiveDatanodes(ctx, cl) == len(c.Datanodes) && c.Frontends[0].Healthy(ctx)
-	})
 }

@@ -173,6 +173,25 @@ func (c *Cluster) StartFrontend(f *Frontend, args ...string) (err error) {
 	return err
 }
 
+// StartAll starts a cluster with one member, one frontend and no TLS, and waits until it serves.
+func (c *Cluster) StartAll(ctx context.Context) error {
+	err := errors.Join(c.StartMember(c.Members[0]), c.StartFrontend(c.Frontends[0]))
+	for _, d := range c.Datanodes {
+		err = errors.Join(err, c.StartDatanode(d))
+	}
+	if err != nil {
+		return err
+	}
+	cl, err := client.New(client.Config{Endpoints: c.Endpoints()})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = cl.Close() }()
+	return c.Wait(ctx, "live datanodes and a frontend", func() bool {
+		return CountLiveDatanodes(ctx, cl) == len(c.Datanodes) && c.Frontends[0].Healthy(ctx)
+	})
+}
+
 // Start starts a program with additional environment variables. Its log is a file in dir.
 func Start(dir, name, bin string, environment []string, args ...string) (*proc.Process, error) {
 	cmd := exec.Command(bin, args...)
