@@ -396,9 +396,9 @@ tsdb-load: build ## Measure how many rows and queries a second the example datab
 	@$(BIN)/chaos $(BINARIES) -load
 
 .PHONY: sql-compare
-sql-compare: ## Compare the example database's SQL answers with MariaDB's (needs mariadb-server)
+sql-compare: $(BIN)/released/254450c/tsdb ## Compare the example database's SQL answers with MariaDB's and a release's (needs mariadb-server; ONLY=regexp)
 	@$(NEW_SEED)
-	$(GO) test -C examples/tsdb ./frontend -count=1 -v -timeout 1h -run '^TestAgainstMariaDB' -mariadb
+	$(GO) test -C examples/tsdb ./frontend -count=1 -v -timeout 1h -run '^TestAgainstMariaDB' -mariadb -release $< -only "$${ONLY:-}"
 
 .PHONY: node-faults
 node-faults: ## Time the failover of datanodes that send heartbeats but can't serve (needs strace), then run full load for DURATION

@@ -22,6 +22,7 @@ import (
 
 var (
 	live   = flag.Bool("mariadb", false, "compare all forms and new random queries with a MariaDB server")
+	only   = flag.String("only", "", "compare only the queries that match this `regexp`")
 	mysqld = flag.String("record", "", "the `path` of MySQL's mysqld, to write the recorded answers again")
 )
 
@@ -40,32 +41,43 @@ func sample() []sqltest.Case {
 	return append(cases, sqltest.Random(0, 200)...)
 }
 
-// comparison has connections with and without the pushdown.
-type comparison map[string]*sql.DB
+// comparison has connections with and without the pushdown. Its release may be nil.
+type comparison struct {
+	byPushdown map[string]*sql.DB
+	release    *release
+}
+
+func connect(t testing.TB, addr, database string) *sql.DB {
+	db, err := sql.Open("mysql", "root@tcp("+addr+")/"+database)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = db.Close() })
+	return db
+}
 
 func startComparison(t *testing.T) comparison {
 	s := start(t, 2)
 	for _, statement := range sqltest.Setup(true) {
 		s.exec(statement)
 	}
-	off, err := sql.Open("mysql", "root@tcp("+s.sqlAddr+")/public?tsdb_pushdown=OFF")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = off.Close() })
-	return comparison{"ON": s.db, "OFF": off}
+	return comparison{map[string]*sql.DB{"ON": s.db, "OFF": connect(t, s.sqlAddr, "public?tsdb_pushdown=OFF")}, startRelease(s)}
 }
 
 func (c comparison) check(t *testing.T, cases []sqltest.Case, reference func(query string) sqltest.Answer) {
-	refused := map[string]bool{}
+	refused, selected := map[string]bool{}, regexp.MustCompile(*only)
+	cases = slices.DeleteFunc(cases, func(q sqltest.Case) bool { return !selected.MatchString(q.Query) })
 	for _, q := range cases {
 		want := reference(q.Query)
-		for pushdown, db := range c {
+		for pushdown, db := range c.byPushdown {
 			if pushdown == "OFF" && !strings.Contains(q.Query, " FROM ") {
 				continue
 			}
 			got, err := sqltest.Ask(t.Context(), db, q.Query)
 			if q.MayRefuse && want != sqltest.Failed && (isRefusal(err) || err != nil && strings.HasPrefix(q.Query, "REPLACE INTO")) {
+				if !refused[q.Query] && c.release.isRegression(q.Query, err, want) {
+					t.Errorf("%s => %v\nthe release gives the right answer %.300q", q.Query, err, want)
+				}
 				refused[q.Query] = true
 			} else if !got.Equal(want) || err != nil && (!q.MayRefuse || errors.Is(err, mysql.ErrInvalidConn)) {
 				t.Errorf("%s\npushdown %s, error %v\n got %.300q\nwant %.300q", q.Query, pushdown, err, got, want)
@@ -151,6 +163,7 @@ func TestAgainstMariaDB(t *testing.T) {
 		t.Skip("make sql-compare runs this")
 	}
 	c, reference := startComparison(t), withOverrides(startReference(t, ""), loadRecording(t, overridesFile))
+	t.Run("witnesses", func(t *testing.T) { c.release.checkWitnesses(t, reference) })
 	t.Run("forms", func(t *testing.T) { c.check(t, sqltest.Forms(), reference) })
 	t.Run("random", func(t *testing.T) { c.check(t, sqltest.Random(seed.ForSingleRun(t), 3000), reference) })
 }

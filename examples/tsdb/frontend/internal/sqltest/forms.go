@@ -41,6 +41,9 @@ func Forms() (cases []Case) {
 			cases = appendForm(cases, line)
 		}
 	}
+	for _, r := range Refusals() {
+		cases = append(cases, Case{r.Witness, true})
+	}
 	return slices.DeleteFunc(cases, func(c Case) bool { return c.MayRefuse && unspecified.MatchString(c.Query) })
 }
 
