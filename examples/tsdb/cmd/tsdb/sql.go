@@ -8,9 +8,12 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/security"
@@ -84,9 +87,12 @@ func isTerminal(in io.Reader) bool {
 
 // runScript reads statements from in and executes them until one fails.
 func (c *sqlCommand) runScript(ctx context.Context, conn *sql.Conn, in io.Reader) error {
-	text, err := io.ReadAll(in)
+	text, err := io.ReadAll(transform.NewReader(in, unicode.BOMOverride(transform.Nop)))
 	if err != nil {
 		return err
+	}
+	if slices.Contains(text[:min(len(text), 2)], 0) {
+		return errors.New("the input looks like UTF-32, or UTF-16 without a byte order mark: save it as UTF-8")
 	}
 	statements, rest := splitStatements(string(text))
 	if strings.TrimSpace(rest) != "" {
@@ -196,7 +202,7 @@ func firstWord(s string) string {
 		s = strings.TrimSpace(s)
 		switch {
 		case strings.HasPrefix(s, "/*"):
-			_, s, _ = strings.Cut(s, "*/")
+			_, s, _ = strings.Cut(s[2:], "*/")
 		case strings.HasPrefix(s, "--"), strings.HasPrefix(s, "#"):
 			_, s, _ = strings.Cut(s, "\n")
 		case strings.HasPrefix(s, "("):
@@ -215,42 +221,43 @@ func firstWord(s string) string {
 }
 
 // splitStatements splits text at each ';' outside quotes and comments. rest is the text after the
-// last ';'.
+// last ';'. A CR that ends a line becomes LF, because only LF ends a comment for the server.
 func splitStatements(text string) (statements []string, rest string) {
-	begin := 0
+	begin, out := 0, []byte(text)
 	for i := 0; i < len(text); i++ {
 		switch {
 		case text[i] == ';':
-			if firstWord(text[begin:i]) != "" {
-				statements = append(statements, strings.TrimSpace(text[begin:i]))
+			if s := strings.TrimSpace(string(out[begin:i])); firstWord(s) != "" {
+				statements = append(statements, s)
 			}
 			begin = i + 1
+		case text[i] == '\r' && !strings.HasPrefix(text[i:], "\r\n"):
+			out[i] = '\n'
 		case strings.IndexByte("'\"`", text[i]) >= 0:
 			i = endOfQuote(text, i)
-		case strings.HasPrefix(text[i:], "-- "), strings.HasPrefix(text[i:], "--\n"), text[i] == '#':
-			i = endOfComment(text, i, "\n")
+		case startsLineComment(text, i):
+			for i+1 < len(text) && !isLineEnd(text[i+1]) {
+				i++
+			}
 		case strings.HasPrefix(text[i:], "/*"):
-			i = endOfComment(text, i+2, "*/")
+			_, after, _ := strings.Cut(text[i+2:], "*/")
+			i = len(text) - len(after) - 1
 		}
 	}
-	rest = text[begin:]
+	rest = string(out[begin:])
 	if firstWord(rest) == "" && !strings.Contains(rest, "/*") {
 		rest = ""
 	}
 	return statements, rest
 }
 
-// endOfComment searches text from index i for the comment terminator end. It returns the index of
-// the terminator's last byte, or len(text) if there is none.
-func endOfComment(text string, i int, end string) int {
-	if i > len(text) {
-		return len(text)
-	}
-	n := strings.Index(text[i:], end)
-	if n < 0 {
-		return len(text)
-	}
-	return i + n + len(end) - 1
+func isLineEnd(c byte) bool { return c == '\n' || c == '\r' }
+
+// startsLineComment reports whether text has # at index i, or -- before white space or at the start
+// of a line.
+func startsLineComment(text string, i int) bool {
+	after, hasDashes := strings.CutPrefix(text[i:], "--")
+	return text[i] == '#' || hasDashes && (after == "" || after[0] <= ' ' || i == 0 || isLineEnd(text[i-1]))
 }
 
 // endOfQuote returns the index of the closing quote for the opening quote at i, or len(text). A
