@@ -68,6 +68,8 @@ type Config struct {
 	// cluster.DefaultTimeout.
 	Timeout time.Duration
 	Logger  *slog.Logger
+	// SQL has the limits of SQL statements.
+	SQL engine.StatementLimits
 	// ShutdownDelay is how long a stopping frontend goes on serving while its health check fails.
 	ShutdownDelay time.Duration
 	// OnListen, if not nil, is called with the listen addresses once both ports are open.
@@ -94,7 +96,7 @@ func (c Config) Validate() error {
 			return metasrv.InvalidArgument(l.field, "%q is not host:port", l.addr)
 		}
 	}
-	return nil
+	return c.SQL.Validate()
 }
 
 // Security loads the frontend's TLS certificates. It returns nil if TLS is off.
@@ -158,7 +160,7 @@ func Run(ctx context.Context, c Config) (err error) {
 	defer func() { err = errors.Join(err, tables.Close()) }()
 	var encryption engine.Encryption
 	encryption.TLS, encryption.Required = nodeTLS.MySQLTLSConfig()
-	sqlServer, err := engine.New(mysqlListener, tables, encryption, c.Logger)
+	sqlServer, err := engine.NewWithLimits(mysqlListener, tables, encryption, c.SQL, c.Logger)
 	if err != nil {
 		return err
 	}

@@ -1,18 +1,21 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 
+	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"github.com/metasrv/metasrv/client/startup"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/engine"
 )
 
 func newFrontendCommand() *cobra.Command {
-	c := frontend.Config{NodeID: frontend.DefaultNodeID}
+	c := frontend.Config{NodeID: frontend.DefaultNodeID, SQL: engine.StatementLimits{MaxBytes: engine.DefaultMaxBytes}}
 	var insecure, debug bool
 	cmd := &cobra.Command{
 		Use:   "frontend",
@@ -72,7 +75,32 @@ With --cacert, --cert and --key, all connections are encrypted. Clients need a c
 	flags.Uint32Var(&c.AutoPartitions, "auto-partitions", 1, "regions of tables that line protocol creates, by the hash of their tags")
 	flags.DurationVar(&c.Timeout, "write-timeout", cluster.DefaultTimeout, "time after which a write that is not acknowledged fails")
 	flags.DurationVar(&c.ShutdownDelay, "shutdown-delay", 0, "time to go on serving after SIGTERM while /health fails, so that clients move to other frontends")
+	flags.Var((*sizeFlag)(&c.SQL.MaxBytes), "max-sql-size", "size of the longest SQL statement")
+	flags.IntVar(&c.SQL.MaxDepth, "max-sql-depth", engine.DefaultMaxDepth, "levels of nesting in an SQL statement; a chained operator is 1, a join or a union 50")
+	flags.Var((*sizeFlag)(&c.SQL.MaxMemory), "max-sql-memory",
+		"memory in use above which large SQL statements are refused, such as 2GiB (default half of what the process may use)")
 	flags.BoolVar(&debug, "debug", false, "log failed statements too")
 	flags.BoolVar(&insecure, "insecure", false, "serve other machines, although clients need neither a certificate nor a password")
 	return cmd
+}
+
+// sizeFlag is a number of bytes, with an optional unit.
+type sizeFlag int64
+
+func (s *sizeFlag) Type() string { return "size" }
+
+func (s *sizeFlag) String() string {
+	if *s == 0 {
+		return ""
+	}
+	return humanize.IBytes(uint64(*s))
+}
+
+func (s *sizeFlag) Set(text string) error {
+	bytes, err := humanize.ParseBytes(text)
+	if err != nil || bytes > humanize.EiByte {
+		return errors.New("write a size such as 64MiB")
+	}
+	*s = sizeFlag(bytes)
+	return nil
 }

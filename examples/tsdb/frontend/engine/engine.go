@@ -13,9 +13,9 @@ import (
 	"github.com/dolthub/go-mysql-server/sql"
 	"github.com/dolthub/go-mysql-server/sql/analyzer"
 	"github.com/dolthub/go-mysql-server/sql/rowexec"
-	"github.com/dolthub/vitess/go/mysql"
 	"github.com/sirupsen/logrus"
 
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/budget"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/planfix"
 )
 
@@ -52,7 +52,16 @@ type Encryption struct {
 // The server accepts every user and password, so the listener should be on a loopback address. The
 // engine keeps state in package variables, so a process should have only one Server at a time.
 func New(l net.Listener, store Store, encryption Encryption, logger *slog.Logger) (*Server, error) {
+	return NewWithLimits(l, store, encryption, StatementLimits{}, logger)
+}
+
+// NewWithLimits is like New, with other limits than the defaults.
+func NewWithLimits(l net.Listener, store Store, encryption Encryption, limits StatementLimits, logger *slog.Logger) (*Server, error) {
 	applyGlobalSettings(logger)
+	limits = limits.withDefaults()
+	if err := sql.SystemVariables.AssignValues(map[string]any{"max_allowed_packet": limits.MaxBytes}); err != nil {
+		return nil, fmt.Errorf("limit the size of statements: %w", err)
+	}
 	a := analyzer.NewBuilder(&databaseProvider{store}).
 		AddPreAnalyzeRule(rejectUnsupportedRuleID, rejectUnsupportedStatements).
 		AddPreAnalyzeRule(mysqlCompatRuleID, planfix.Rule).
@@ -66,12 +75,14 @@ func New(l net.Listener, store Store, encryption Encryption, logger *slog.Logger
 	e.Parser = parser{e.Parser, a.Catalog}
 	a.Parser = e.Parser
 	conns := &connSet{open: map[uint32]net.Conn{}}
+	h := &handler{requireTLS: encryption.Required, conns: conns, limits: limits, memory: budget.New(limits.MaxMemory), prepared: e.PreparedDataCache}
 	s, err := server.NewServerWithHandler(
 		server.Config{
 			Protocol: "tcp", Address: l.Addr().String(), Listener: l, Version: "8.0.33-tsdb",
 			TLSConfig: encryption.TLS, RequireSecureTransport: encryption.Required, Tracer: passthroughTracer{},
+			ProtocolListenerFactory: newGatedListener,
 		},
-		e, sql.NewContext, newSession, nil, func(h mysql.Handler) (mysql.Handler, error) { return wrapHandler(h, encryption.Required, conns) })
+		e, sql.NewContext, newSession, nil, h.wrap)
 	if err != nil {
 		return nil, fmt.Errorf("mysql server on %s: %w", l.Addr(), err)
 	}
@@ -92,6 +103,8 @@ func applyGlobalSettings(logger *slog.Logger) {
 	globalSettingsOnce.Do(func() {
 		redirectEngineLogs(logger)
 		registerReadVariables()
+		// The engine doubles this buffer until it holds the whole result. An empty buffer stays empty.
+		sql.ByteBufPool.New = func() any { return sql.NewByteBuffer(0) }
 		if err := sql.SystemVariables.AssignValues(map[string]any{
 			"time_zone":        "+00:00",
 			"secure_file_priv": "/dev/null",

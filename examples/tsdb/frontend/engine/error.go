@@ -19,6 +19,7 @@ const (
 	erDBNotEmpty              = 1010
 	erDataTooLong             = 1406
 	erDataOutOfRange          = 1264
+	erStackOverrun            = 1436
 	erTableDefChanged         = 1412
 	erPartitionsMustBeDefined = 1492
 	erRangeNotIncreasing      = 1493

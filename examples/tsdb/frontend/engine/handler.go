@@ -4,16 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime/debug"
 	"strconv"
 
+	gms "github.com/dolthub/go-mysql-server"
 	"github.com/dolthub/go-mysql-server/server"
 	"github.com/dolthub/vitess/go/mysql"
 	"github.com/dolthub/vitess/go/sqltypes"
 	querypb "github.com/dolthub/vitess/go/vt/proto/query"
+	"github.com/sirupsen/logrus"
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/trace"
 	"go.opentelemetry.io/otel/trace/noop"
 
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/budget"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/spans"
 )
 
@@ -47,14 +51,17 @@ type handler struct {
 	// requireTLS makes the handler reject statements on plaintext connections.
 	requireTLS bool
 	conns      *connSet
+	limits     StatementLimits
+	memory     *budget.Budget
+	prepared   *gms.PreparedDataCache
 }
 
-func wrapHandler(h mysql.Handler, requireTLS bool, conns *connSet) (mysql.Handler, error) {
-	inner, ok := h.(*server.Handler)
-	if !ok {
-		return nil, fmt.Errorf("handler is a %T", h)
+func (h *handler) wrap(inner mysql.Handler) (mysql.Handler, error) {
+	var ok bool
+	if h.Handler, ok = inner.(*server.Handler); !ok {
+		return nil, fmt.Errorf("handler is a %T", inner)
 	}
-	return &handler{inner, requireTLS, conns}, nil
+	return h, nil
 }
 
 // erSecureTransportRequired is MySQL's error code ER_SECURE_TRANSPORT_REQUIRED.
@@ -72,6 +79,7 @@ func (h *handler) checkTLS(c *mysql.Conn) error {
 // NewConnection implements mysql.Handler.
 func (h *handler) NewConnection(c *mysql.Conn) {
 	c.StatusFlags = initialStatusFlags()
+	c.ClientData = &gate{conn: c, limits: h.limits, account: h.memory.Open(), prepared: h.prepared}
 	h.conns.add(c)
 	h.Handler.NewConnection(c)
 }
@@ -79,12 +87,14 @@ func (h *handler) NewConnection(c *mysql.Conn) {
 // ConnectionClosed implements mysql.Handler.
 func (h *handler) ConnectionClosed(c *mysql.Conn) {
 	h.conns.remove(c)
+	gateOf(c).account.Reset()
 	h.Handler.ConnectionClosed(c)
 }
 
 // ComResetConnection implements mysql.Handler.
 func (h *handler) ComResetConnection(c *mysql.Conn) error {
 	c.StatusFlags = initialStatusFlags()
+	gateOf(c).account.Reset()
 	return h.Handler.ComResetConnection(c)
 }
 
@@ -96,49 +106,84 @@ func (h *handler) ComInitDB(c *mysql.Conn, schema string) error {
 	return h.Handler.ComInitDB(c, schema)
 }
 
-// ComQuery implements mysql.Handler.
-func (h *handler) ComQuery(ctx context.Context, c *mysql.Conn, query string, callback mysql.ResultSpoolFn) (err error) {
+// guarded runs a command of the engine. A panic fails only that command.
+func (h *handler) guarded(c *mysql.Conn, command func() error) (err error) {
 	if err := h.checkTLS(c); err != nil {
 		return err
 	}
+	defer func() {
+		if cause := recover(); cause != nil {
+			logrus.Errorf("a statement has caused a panic: %v\n%s", cause, debug.Stack())
+			err = sqlError(mysql.ERUnknownError, "HY000", "handler caught panic: %v", cause)
+		}
+	}()
+	return withMySQLCode(command())
+}
+
+// execute runs a statement in its span.
+func (h *handler) execute(ctx context.Context, c *mysql.Conn, statement func(context.Context) error) error {
 	ctx, span := tracer.Start(context.WithValue(ctx, connKey{}, c.Conn), statementSpanName)
-	defer func() { endSpan(span, err) }()
-	return withMySQLCode(h.Handler.ComQuery(ctx, c, query, formatting(callback)))
+	err := h.guarded(c, func() error { return statement(ctx) })
+	endSpan(span, err)
+	return err
+}
+
+// query runs a statement of the text protocol.
+func (h *handler) query(ctx context.Context, c *mysql.Conn, send mysql.ResultSpoolFn, statement func(context.Context, mysql.ResultSpoolFn) error) error {
+	hasSent := false
+	err := h.execute(ctx, c, func(ctx context.Context) error {
+		return statement(ctx, func(r *sqltypes.Result, more bool) error {
+			hasSent = true
+			gateOf(c).account.Sent()
+			return send(withMySQLFloats(r), more)
+		})
+	})
+	if err != nil && hasSent { // the protocol library closes the connection, and doesn't say why
+		return errors.Join(err, c.FlushBuffer(), writeError(c, byte(privateField(c, "sequence").Uint()), err))
+	}
+	return err
+}
+
+// ComQuery implements mysql.Handler.
+func (h *handler) ComQuery(ctx context.Context, c *mysql.Conn, query string, callback mysql.ResultSpoolFn) error {
+	return h.query(ctx, c, callback, func(ctx context.Context, send mysql.ResultSpoolFn) error {
+		return h.Handler.ComQuery(ctx, c, query, send)
+	})
 }
 
 // ComMultiQuery implements mysql.Handler. After an error it discards the remaining statements,
 // because the client treats the error as the end of the response.
-func (h *handler) ComMultiQuery(
-	ctx context.Context, c *mysql.Conn, query string, callback mysql.ResultSpoolFn,
-) (rest string, err error) {
-	if err := h.checkTLS(c); err != nil {
-		return "", err
-	}
-	ctx, span := tracer.Start(context.WithValue(ctx, connKey{}, c.Conn), statementSpanName)
-	defer func() { endSpan(span, err) }()
-	rest, err = h.Handler.ComMultiQuery(ctx, c, query, formatting(callback))
+func (h *handler) ComMultiQuery(ctx context.Context, c *mysql.Conn, query string, callback mysql.ResultSpoolFn) (rest string, err error) {
+	err = h.query(ctx, c, callback, func(ctx context.Context, send mysql.ResultSpoolFn) (err error) {
+		rest, err = h.Handler.ComMultiQuery(ctx, c, query, send)
+		return err
+	})
 	if err != nil {
-		return "", withMySQLCode(err)
+		return "", err
 	}
 	return rest, nil
 }
 
 // ComPrepare implements mysql.Handler.
-func (h *handler) ComPrepare(
-	ctx context.Context, c *mysql.Conn, query string, prepare *mysql.PrepareData,
-) ([]*querypb.Field, error) {
-	if err := h.checkTLS(c); err != nil {
-		return nil, err
+func (h *handler) ComPrepare(ctx context.Context, c *mysql.Conn, query string, prepare *mysql.PrepareData) (fields []*querypb.Field, err error) {
+	err = h.guarded(c, func() (err error) {
+		if err = gateOf(c).keepStatement(prepare); err == nil {
+			fields, err = h.Handler.ComPrepare(ctx, c, query, prepare)
+		}
+		return err
+	})
+	if err != nil {
+		gateOf(c).closeStatement(prepare.StatementID)
 	}
-	fields, err := h.Handler.ComPrepare(ctx, c, query, prepare)
-	return fields, withMySQLCode(err)
+	return fields, err
 }
 
 // ComStmtExecute implements mysql.Handler.
-func (h *handler) ComStmtExecute(
-	ctx context.Context, c *mysql.Conn, prepare *mysql.PrepareData, callback func(*sqltypes.Result) error,
-) (err error) {
-	ctx, span := tracer.Start(context.WithValue(ctx, connKey{}, c.Conn), statementSpanName)
-	defer func() { endSpan(span, err) }()
-	return withMySQLCode(h.Handler.ComStmtExecute(ctx, c, prepare, callback))
+func (h *handler) ComStmtExecute(ctx context.Context, c *mysql.Conn, prepare *mysql.PrepareData, callback func(*sqltypes.Result) error) error {
+	return h.execute(ctx, c, func(ctx context.Context) error {
+		return h.Handler.ComStmtExecute(ctx, c, prepare, func(r *sqltypes.Result) error {
+			gateOf(c).account.Sent()
+			return callback(r)
+		})
+	})
 }

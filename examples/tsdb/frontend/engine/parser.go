@@ -56,7 +56,7 @@ func (p parser) ParseOneWithOptions(
 }
 
 func (p parser) translate(ctx context.Context, stmt ast.Statement) ast.Statement {
-	return syntax.Translate(p.injectAlter(stmt), func(s ast.SelectStatement) (sql.Schema, error) {
+	return syntax.Translate(ctx, p.injectAlter(stmt), func(s ast.SelectStatement) (sql.Schema, error) {
 		session, ok := ctx.(*sql.Context)
 		if !ok {
 			return nil, errors.New("the statement has no session")

@@ -2,10 +2,13 @@ package engine
 
 import (
 	"context"
+	"strings"
 
 	"github.com/dolthub/go-mysql-server/sql"
 	"github.com/dolthub/go-mysql-server/sql/plan"
 	"github.com/dolthub/vitess/go/mysql"
+
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/budget"
 )
 
 // session is a connection's SQL session. Every statement commits immediately. COMMIT and
@@ -13,6 +16,7 @@ import (
 // if it would have to undo a write.
 type session struct {
 	*sql.BaseSession
+	account *budget.Account
 	// wroteSinceCommit means that rows were written with autocommit off since the last COMMIT.
 	wroteSinceCommit bool
 }
@@ -21,7 +25,21 @@ var _ sql.TransactionSession = (*session)(nil)
 
 func newSession(_ context.Context, conn *mysql.Conn, addr string) (sql.Session, error) {
 	client := sql.Client{Address: conn.RemoteAddr().String(), User: conn.User, Capabilities: conn.Capabilities}
-	return &session{BaseSession: sql.NewBaseSessionWithClientServer(addr, client, conn.ConnectionID)}, nil
+	return &session{BaseSession: sql.NewBaseSessionWithClientServer(addr, client, conn.ConnectionID), account: gateOf(conn).account}, nil
+}
+
+// Account implements budget.Session.
+func (s *session) Account() *budget.Account { return s.account }
+
+// variableBytes is the size of a user variable without its name and its value.
+const variableBytes = 200
+
+// SetUserVariable implements sql.Session.
+func (s *session) SetUserVariable(ctx *sql.Context, name string, value any, t sql.Type) error {
+	if err := s.account.Keep("@"+strings.ToLower(name), variableBytes+budget.RowSize(sql.Row{name, value})); err != nil {
+		return err
+	}
+	return s.BaseSession.SetUserVariable(ctx, name, value, t)
 }
 
 // initialStatusFlags returns the status of a new session. Clients such as PyMySQL send SET

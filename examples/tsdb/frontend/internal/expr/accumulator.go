@@ -10,6 +10,8 @@ import (
 	"github.com/dolthub/go-mysql-server/sql"
 	"github.com/dolthub/go-mysql-server/sql/types"
 	"github.com/shopspring/decimal"
+
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/budget"
 )
 
 // accumulator computes an aggregate from the operands of rows. More rows may follow a result.
@@ -214,18 +216,26 @@ func (c *concatenation) result(ctx *sql.Context) (Value, error) {
 		return nil, err
 	}
 	slices.SortStableFunc(c.rows, func(x, y []Value) int { return c.of.compareRows(x, y, len(c.of.Descending)) })
-	parts := make([]string, len(c.rows))
-	for r, row := range c.rows {
-		for i, v := range row[:c.of.Arguments] {
+	limit, _ := setting.(uint64)
+	var parts []string
+	var length int64
+	for r := 0; r < len(c.rows) && uint64(length) <= limit; r++ {
+		if r > 0 {
+			parts, length = append(parts, c.of.Separator), length+int64(len(c.of.Separator))
+		}
+		for i, v := range c.rows[r][:c.of.Arguments] {
 			text, err := toText(v, c.of.operands.shapes[i])
-			if err != nil {
+			if err = cmp.Or(err, budget.Use(ctx, budget.Size(text))); err != nil {
 				return nil, err
 			}
-			parts[r] += text
+			parts, length = append(parts, text), length+int64(len(text))
 		}
 	}
-	text := strings.Join(parts, c.of.Separator)
-	if limit, _ := setting.(uint64); uint64(len(text)) > limit {
+	if err := budget.Reserve(ctx, length); err != nil {
+		return nil, err
+	}
+	text := strings.Join(parts, "")
+	if uint64(length) > limit {
 		ctx.Warn(erCutByGroupConcat, "GROUP_CONCAT was cut at group_concat_max_len")
 		if text = text[:limit]; c.of.result.kind == kindText {
 			text = strings.ToValidUTF8(text, "")

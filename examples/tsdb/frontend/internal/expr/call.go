@@ -12,6 +12,8 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/expression"
 	"github.com/dolthub/go-mysql-server/sql/types"
 	"github.com/shopspring/decimal"
+
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/budget"
 )
 
 // definition describes a function or an operator.
@@ -49,11 +51,14 @@ type Call struct {
 	isConstant, isStrict bool
 	// eager is the number of arguments up to the last one that is not "_".
 	eager int
+	// workFactor is the memory that the function needs for each byte of its arguments.
+	workFactor int64
 
 	// These fields belong to the current evaluation.
 	ctx        *sql.Context
 	row        sql.Row
 	generation uint64
+	argBytes   int64
 	value      Value
 	err        error
 
@@ -93,7 +98,7 @@ func newCall(name string, d definition, args ...sql.Expression) (*Call, error) {
 	if params = required + optional; len(args) < len(required) || len(args) > len(params) && !repeats {
 		return nil, wrongParameterCount(name)
 	}
-	c := &Call{name: name, definition: d, args: make([]argument, len(args)), texts: textShape, isConstant: true}
+	c := &Call{name: name, definition: d, args: make([]argument, len(args)), texts: textShape, isConstant: true, workFactor: workFactor(name)}
 	for i, e := range args {
 		if types.IsTuple(e.Type()) {
 			return nil, Refuse("an operand with several columns", "compare the columns one by one, or use IN (SELECT …)")
@@ -129,7 +134,7 @@ func (c *Call) Eval(ctx *sql.Context, row sql.Row) (Value, error) {
 	if c.isConstant && c.generation > 0 || c.err != nil {
 		return c.value, c.err
 	}
-	c.ctx, c.row, c.value = ctx, row, nil
+	c.ctx, c.row, c.value, c.argBytes = ctx, row, nil, 0
 	c.generation++
 	for i := range c.eager {
 		if a := &c.args[i]; a.param != '_' && c.as(i, a.target) == nil {
@@ -159,6 +164,22 @@ func (c *Call) check(v Value, err error) Value {
 	return v
 }
 
+// reserve reports whether the call may allocate so many bytes. Otherwise the call fails.
+func (c *Call) reserve(bytes int64) bool {
+	c.fail(budget.Reserve(c.ctx, bytes))
+	return c.err == nil
+}
+
+func workFactor(name string) int64 {
+	switch {
+	case name == "in":
+		return 2
+	case strings.Contains(name, "json") || strings.HasPrefix(name, "regexp"):
+		return 128 // each character can become a node or a match
+	}
+	return 16
+}
+
 // refuse fails the call for a case of its function.
 func (c *Call) refuse(when, instead string) Value {
 	return c.fail(Refuse(strings.ToUpper(c.name)+" "+when, instead))
@@ -169,6 +190,9 @@ func (c *Call) get(i int) Value {
 	a := &c.args[i]
 	if a.generation == 0 || a.generation != c.generation && !a.isConstant {
 		a.raw = c.check(evaluate(c.ctx, a.source, a.shape, c.row))
+		if c.argBytes += budget.Size(a.raw); !c.reserve(c.argBytes * c.workFactor) {
+			a.raw = nil
+		}
 		a.generation, a.converted, a.convertedTo = c.generation, a.raw, a.kind
 	}
 	return a.raw

@@ -16,11 +16,16 @@ import (
 	"github.com/dolthub/go-mysql-server/sql"
 	"github.com/dolthub/go-mysql-server/sql/types"
 	"github.com/shopspring/decimal"
+
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/budget"
 )
 
 // evaluate returns the value of e, with the Go type of the kind of s.
 func evaluate(ctx *sql.Context, e sql.Expression, s shape, row sql.Row) (Value, error) {
 	v, err := e.Eval(ctx, row)
+	if err == nil {
+		err = budget.Use(ctx, budget.Size(v))
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -121,7 +121,7 @@ var functions = byName(map[string]definition{
 	"ltrim, rtrim":    {"s", sameText, builtin},
 	"lower, lcase":    changingCase(strings.ToLower),
 	"upper, ucase":    changingCase(strings.ToUpper),
-	"replace":         {"sss", firstText, builtin},
+	"replace":         {"sss", firstText, replace},
 	"reverse":         {"s", sameText, builtin},
 	"quote":           {"_", aText, quote},
 	"format":          {"ni?_", aText, formatNumber},

@@ -13,6 +13,8 @@ import (
 	"github.com/dolthub/go-mysql-server/sql"
 	"github.com/dolthub/go-mysql-server/sql/expression"
 	"github.com/dolthub/go-mysql-server/sql/plan"
+
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/budget"
 )
 
 // appendKey appends bytes that are the same exactly for equal values of the shape s.
@@ -57,7 +59,7 @@ func NewList(sources ...sql.Expression) List {
 func (l List) AppendKey(ctx *sql.Context, key []byte, row sql.Row) ([]byte, error) {
 	for i, e := range l.sources {
 		v, err := evaluate(ctx, e, l.shapes[i], row)
-		if err != nil {
+		if err = cmp.Or(err, budget.Reserve(ctx, 4*int64(len(key)))); err != nil {
 			return nil, err
 		}
 		key = l.shapes[i].appendKey(key, v)

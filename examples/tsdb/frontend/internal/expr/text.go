@@ -83,12 +83,26 @@ func (c *Call) join(first int, separator string) string {
 			parts = append(parts, c.bytes(i))
 		}
 	}
+	if !c.reserve(int64(len(parts)) * int64(len(separator))) {
+		return ""
+	}
 	return strings.Join(parts, separator)
+}
+
+func replace(c *Call) Value {
+	text, from, to := c.text(0), c.text(1), c.text(2)
+	if from == "" || !c.reserve(2*int64(strings.Count(text, from))*int64(len(to))) {
+		return text
+	}
+	return strings.ReplaceAll(text, from, to)
 }
 
 func (c *Call) repeat(s string, count int64) string {
 	if count > maxTextLength/int64(max(1, len(s))) {
 		c.refuse("with a result above 16 MiB", "use a smaller count")
+		return ""
+	}
+	if !c.reserve(int64(len(s)) * max(0, count) * 6) { // padding converts the result to characters
 		return ""
 	}
 	return strings.Repeat(s, int(max(0, count)))

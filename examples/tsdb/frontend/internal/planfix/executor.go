@@ -9,13 +9,14 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/plan"
 	"github.com/dolthub/go-mysql-server/sql/rowexec"
 
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/budget"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/expr"
 )
 
 // NewExecutor returns the engine's executor with the operators of this package.
 func NewExecutor() sql.NodeExecBuilder {
 	x := &executor{}
-	x.all = rowexec.NewOverrideBuilder(x)
+	x.all = rowexec.NewOverrideBuilder(&metering{operators: x})
 	return storing{x.all}
 }
 
@@ -124,7 +125,7 @@ func windowRows(ctx *sql.Context, n *plan.Window, input rows) ([]sql.Row, error)
 			}
 		}
 		all, results = append(all, row), append(results, result)
-		return err
+		return cmp.Or(err, budget.Use(ctx, budget.RowSize(result)))
 	})
 	for i, e := range n.SelectExprs {
 		if err == nil && isWindowFunction(e) {

@@ -23,9 +23,10 @@ func (s storing) Build(ctx *sql.Context, n sql.Node, outer sql.Row) (sql.RowIter
 		if err != nil {
 			return nil, err
 		}
-		n = insert.WithSource(source)
+		return s.NodeExecBuilder.Build(ctx, insert.WithSource(source), outer)
 	}
-	return s.NodeExecBuilder.Build(ctx, n, outer)
+	iter, err := s.NodeExecBuilder.Build(ctx, n, outer)
+	return &resultIter{RowIter: iter}, err
 }
 
 func forStorage(source sql.Node, insert *plan.InsertInto) (_ sql.Node, err error) {

@@ -28,6 +28,9 @@ func (t translator) call(name string, args ...ast.Expr) ast.Expr {
 }
 
 func (t translator) expr(e ast.Expr) ast.Expr {
+	if !t.plan.fits() {
+		return &ast.NullVal{}
+	}
 	switch e := e.(type) {
 	case nil:
 		return &ast.NullVal{}

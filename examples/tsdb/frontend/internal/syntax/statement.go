@@ -4,6 +4,7 @@ package syntax
 
 import (
 	"cmp"
+	"context"
 	"slices"
 
 	"github.com/dolthub/go-mysql-server/sql"
@@ -18,6 +19,7 @@ type Binder func(ast.SelectStatement) (sql.Schema, error)
 // translator is copied for each scope. It changes statements in place, and copies expressions.
 type translator struct {
 	bind Binder
+	plan *expansion
 	// with has the common table expressions that are in scope.
 	with ast.With
 	// windows has the named windows of the current SELECT.
@@ -31,13 +33,31 @@ type translator struct {
 
 // Translate returns the statement to run in place of stmt. An error is reported when the engine
 // builds the statement, because it would report an error of the parser as a syntax error.
-func Translate(stmt ast.Statement, bind Binder) ast.Statement {
-	t := translator{bind: bind, subqueries: map[*ast.Subquery]bool{}}
+func Translate(ctx context.Context, stmt ast.Statement, bind Binder) ast.Statement {
+	plan := &expansion{ctx: ctx, bytes: map[*ast.Select]int64{}}
+	t := translator{plan: plan, subqueries: map[*ast.Subquery]bool{}}
+	t.bind = func(s ast.SelectStatement) (sql.Schema, error) {
+		if !plan.fits() {
+			return nil, plan.err
+		}
+		return bind(s)
+	}
+	stmt = t.statement(stmt)
+	if len(plan.bytes) > 1 { // for their sum
+		plan.reserve(stmt, ast.With{})
+	}
+	if plan.err != nil {
+		return &ast.Select{SelectExprs: ast.SelectExprs{&ast.AliasedExpr{Expr: failing(plan.err)}}}
+	}
+	return stmt
+}
+
+func (t translator) statement(stmt ast.Statement) ast.Statement {
 	switch s := stmt.(type) {
 	case ast.SelectStatement:
 		return t.query(s)
 	case *ast.Explain:
-		s.Statement = Translate(s.Statement, bind)
+		s.Statement = t.statement(s.Statement)
 	case *ast.Insert:
 		t = t.enterWith(s.With)
 		switch rows := s.Rows.(type) {
@@ -114,7 +134,9 @@ func (t translator) query(s ast.SelectStatement) ast.SelectStatement {
 	t.alias, t.inAggregate = nil, false
 	switch s := s.(type) {
 	case *ast.Select:
-		t.enterWith(s.With).selection(s)
+		t = t.enterWith(s.With)
+		t.selection(s)
+		t.plan.bytes[s] = t.plan.reserve(s, t.with)
 	case *ast.ParenSelect:
 		s.Select = t.query(s.Select)
 	case *ast.SetOp:

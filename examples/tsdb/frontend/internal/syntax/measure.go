@@ -1,0 +1,152 @@
+package syntax
+
+import (
+	"slices"
+	"strings"
+)
+
+// The depth that a token adds, in tenths of a level. A chain of ORs becomes a balanced tree after
+// parsing. The time to plan a chain of tables grows with the cube of its length.
+const (
+	orDepth    = 1
+	levelDepth = 10
+	tableDepth = 50 * levelDepth
+)
+
+// The bytes that parsing and planning need.
+const (
+	// BytesPerByte is for the copies of a statement's text.
+	BytesPerByte  = 10
+	bytesPerToken = 200
+	bytesPerLevel = 2 << 10
+)
+
+// Cost is what it takes to parse a text. Of several statements, the largest counts.
+type Cost struct {
+	// Depth estimates the levels of the syntax tree.
+	Depth int
+	// Bytes estimates the memory.
+	Bytes int64
+	// HidesLines is true if a comment swallows the rest of the text, whose lines end in CR.
+	HidesLines bool
+}
+
+// group is the text in one pair of parentheses. Its depth is at most the sum of the longest chains.
+type group struct {
+	// operators is the current chain of operators, and terms the current chain of AND and OR.
+	operators, terms                         int
+	maxOperators, maxTerms, maxInner, tables int
+	listsTables, hasCase, afterOperand       bool
+}
+
+func (g *group) depth() int { return levelDepth + g.maxOperators + g.maxTerms + g.maxInner + g.tables }
+
+func (g *group) add(token string) {
+	is := func(words ...string) bool {
+		return slices.ContainsFunc(words, func(w string) bool { return len(w) == len(token) && strings.EqualFold(w, token) })
+	}
+	isOperand := isWordByte(token[0]) || isQuote(token[0])
+	if !isOperand || g.afterOperand { // of two adjacent words, one is an operator
+		g.operators += levelDepth
+	}
+	switch g.afterOperand = isOperand; {
+	case token == ",":
+		g.operators, g.terms, g.hasCase = 0, 0, false
+		if g.listsTables {
+			g.tables += tableDepth
+		}
+	case token[0] < 'A': // no keyword
+	case is("or") && !g.hasCase:
+		g.operators, g.terms = 0, g.terms+orDepth
+	case is("and") && !g.hasCase:
+		g.operators, g.terms = 0, g.terms+levelDepth
+	case is("case"):
+		g.hasCase = true
+	case is("join", "straight_join", "union", "intersect", "except"):
+		g.tables += tableDepth
+	case is("from", "with", "window"):
+		g.listsTables = true
+	case is("select", "by", "values"):
+		g.listsTables = false
+	}
+	g.maxOperators, g.maxTerms = max(g.maxOperators, g.operators), max(g.maxTerms, g.terms)
+}
+
+// Measure returns the cost of text without recursion. The parser and even its tokenizer recurse, and
+// a stack overflow ends the process. Measure may stop early at a depth above maxDepth.
+func Measure(text string, maxDepth int) (c Cost) {
+	open := make([]group, 1, 8)
+	closeTo := func(n int) {
+		for i := len(open) - 1; i >= n; i-- {
+			open[i-1].maxInner = max(open[i-1].maxInner, open[i].depth())
+		}
+		open = open[:n]
+		c.Depth = max(c.Depth, open[0].depth()/levelDepth)
+	}
+	var tokens, maxTokens int64
+	for rest := text; rest != "" && len(open) <= maxDepth; {
+		length, isCode := nextToken(rest)
+		token := rest[:length]
+		switch rest = rest[length:]; {
+		case !isCode:
+			c.HidesLines = !strings.HasPrefix(token, "/*") && strings.Contains(strings.TrimSpace(token), "\r")
+		case token == "(":
+			open = append(open, group{})
+		case token == ")":
+			closeTo(max(1, len(open)-1))
+		case token == ";":
+			closeTo(1)
+			open[0], tokens = group{}, 0
+		default:
+			if open[len(open)-1].add(token); token != "," {
+				tokens++
+			}
+			maxTokens = max(maxTokens, tokens)
+		}
+	}
+	closeTo(1)
+	c.Bytes = int64(len(text))*BytesPerByte + maxTokens*bytesPerToken + int64(c.Depth)*bytesPerLevel
+	return c
+}
+
+// nextToken returns the length of the first token. White space and comments are no code.
+func nextToken(s string) (length int, isCode bool) {
+	switch c := s[0]; {
+	case c <= ' ':
+		return 1, false
+	case isWordByte(c):
+		for length < len(s) && isWordByte(s[length]) {
+			length++
+		}
+		return length, true
+	case isQuote(c):
+		return quotedLength(s), true
+	case c == '#' || strings.HasPrefix(s, "--") || strings.HasPrefix(s, "//"):
+		line, _, _ := strings.Cut(s, "\n")
+		return len(line), false
+	case strings.HasPrefix(s, "/*") && !strings.HasPrefix(s, "/*!"):
+		_, rest, _ := strings.Cut(s[2:], "*/")
+		return len(s) - len(rest), false
+	case strings.HasPrefix(s, "*/") && !strings.HasPrefix(s, "*/*"): // the end of /*!
+		return 2, true
+	}
+	return 1, true
+}
+
+func quotedLength(s string) int {
+	for i := 1; i < len(s); i++ {
+		switch {
+		case s[i] == '\\' && s[0] != '`', s[i] == s[0] && strings.HasPrefix(s[i+1:], s[:1]):
+			i++
+		case s[i] == s[0]:
+			return i + 1
+		}
+	}
+	return len(s)
+}
+
+func isQuote(c byte) bool { return c == '\'' || c == '"' || c == '`' }
+
+func isWordByte(c byte) bool {
+	return c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '_' || c == '.' || c >= 0x80
+}
