@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"runtime/debug"
 	"sync"
 
 	gms "github.com/dolthub/go-mysql-server"
@@ -103,6 +104,7 @@ func applyGlobalSettings(logger *slog.Logger) {
 	globalSettingsOnce.Do(func() {
 		redirectEngineLogs(logger)
 		registerReadVariables()
+		debug.SetMaxStack(maxStackBytes)
 		// The engine doubles this buffer until it holds the whole result. An empty buffer stays empty.
 		sql.ByteBufPool.New = func() any { return sql.NewByteBuffer(0) }
 		if err := sql.SystemVariables.AssignValues(map[string]any{

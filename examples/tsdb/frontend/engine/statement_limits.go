@@ -15,8 +15,10 @@ const (
 const (
 	// minPacketBytes is the lowest max_allowed_packet of MySQL. DefaultMaxBytes is the highest.
 	minPacketBytes = 1 << 10
-	// maxSafeDepth keeps the stack of a statement below Go's limit.
-	maxSafeDepth = 150_000
+	// maxSafeDepth keeps the stack of a statement below maxStackBytes.
+	maxSafeDepth = 125_000
+	// maxStackBytes is the largest stack that Go can be set to allow.
+	maxStackBytes = 1 << 30
 	// minMemory leaves room beside the heap of an idle frontend.
 	minMemory = 32 << 20
 )

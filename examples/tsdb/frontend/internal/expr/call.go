@@ -296,9 +296,24 @@ func (c *Call) WithChildren(children ...sql.Expression) (sql.Expression, error) 
 }
 
 // String implements sql.Expression.
-func (c *Call) String() string {
+func (c *Call) String() string { return string(c.appendText(nil)) }
+
+// appendText takes linear time, also for a long chain of operators.
+func (c *Call) appendText(text []byte) []byte {
+	opening, separator := c.name+"(", ", "
 	if len(c.args) == 2 && !unicode.IsLetter(rune(c.name[0])) {
-		return fmt.Sprintf("(%s %s %s)", c.args[0].source, c.name, c.args[1].source)
+		opening, separator = "(", " "+c.name+" "
 	}
-	return c.name + expression.Tuple(c.Children()).String()
+	text = append(text, opening...)
+	for i := range c.args {
+		if i > 0 {
+			text = append(text, separator...)
+		}
+		if inner, ok := c.args[i].source.(*Call); ok {
+			text = inner.appendText(text)
+		} else {
+			text = append(text, c.args[i].source.String()...)
+		}
+	}
+	return append(text, ')')
 }

@@ -121,6 +121,9 @@ func (c *Call) matches(startIndex int, occurrence int64) [][]int {
 	if occurrence != 1 && c.pattern.MatchString("") && !strings.HasPrefix(c.text(1), "^") {
 		c.refuse("with a pattern that matches the empty text", "use + instead of *, or start with ^")
 	}
+	if !c.reserve(16 * int64(c.pattern.NumSubexp()) * int64(len(c.text(0)))) {
+		return nil
+	}
 	all := c.pattern.FindAllStringSubmatchIndex(c.text(0), -1)
 	switch {
 	case occurrence == 0:
@@ -160,6 +163,9 @@ func regexpReplace(c *Call) Value {
 	var replaced []byte
 	text, end := c.text(0), 0
 	for _, m := range c.matches(3, c.smallInt(4)) {
+		if !c.reserve(2 * int64(len(replaced)+len(template)+strings.Count(template, "$")*(m[1]-m[0]))) {
+			return nil
+		}
 		replaced, end = c.pattern.ExpandString(append(replaced, text[end:m[0]]...), template, text, m), m[1]
 	}
 	return string(replaced) + text[end:]

@@ -1,6 +1,8 @@
 package planfix
 
 import (
+	"cmp"
+
 	"bytes"
 	"slices"
 
@@ -9,6 +11,7 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/transform"
 	"github.com/dolthub/vitess/go/mysql"
 
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/budget"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/expr"
 )
 
@@ -44,6 +47,9 @@ func groupRows(ctx *sql.Context, n *plan.GroupBy, input rows) ([]sql.Row, error)
 	}
 	results := make([]sql.Row, len(groups))
 	for r, g := range groups {
+		if err = cmp.Or(err, budget.Use(ctx, int64(len(g))*budget.ValueBytes)); err != nil {
+			return nil, err
+		}
 		results[r] = make(sql.Row, len(g))
 		for i := 0; i < len(g) && err == nil; i++ {
 			results[r][i], err = g[i].Eval(ctx)

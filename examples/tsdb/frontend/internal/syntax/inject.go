@@ -31,7 +31,19 @@ func (i *injection) WithResolvedChildren(children []any) (any, error) {
 	return i.build(operands...)
 }
 
-func (i *injection) String() string { return i.label + "(" + ast.String(i.operands) + ")" }
+// String takes linear time, also for a long chain of operators.
+func (i *injection) String() string {
+	text := ast.NewTrackedBuffer(func(text *ast.TrackedBuffer, n ast.SQLNode) {
+		e, _ := n.(ast.InjectedExpr)
+		if inner, ok := e.Expression.(*injection); ok {
+			text.Myprintf("%s(%v)", inner.label, inner.operands)
+		} else {
+			n.Format(text)
+		}
+	})
+	text.Myprintf("%v", ast.InjectedExpr{Expression: i})
+	return text.String()
+}
 
 func call(name string, args ...ast.Expr) ast.Expr {
 	return inject(name, func(args ...sql.Expression) (sql.Expression, error) { return expr.New(name, args...) }, args...)

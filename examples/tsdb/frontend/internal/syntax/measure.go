@@ -5,11 +5,11 @@ import (
 	"strings"
 )
 
-// The depth that a token adds, in tenths of a level. A chain of ORs becomes a balanced tree after
+// The depth that a token adds, in twentieths of a level. A chain of ORs becomes a balanced tree after
 // parsing. The time to plan a chain of tables grows with the cube of its length.
 const (
 	orDepth    = 1
-	levelDepth = 10
+	levelDepth = 20
 	tableDepth = 50 * levelDepth
 )
 
@@ -18,7 +18,7 @@ const (
 	// BytesPerByte is for the copies of a statement's text.
 	BytesPerByte  = 10
 	bytesPerToken = 200
-	bytesPerLevel = 2 << 10
+	bytesPerLevel = 12 << 10 // a stack grows by doubling
 )
 
 // Cost is what it takes to parse a text. Of several statements, the largest counts.

@@ -85,7 +85,13 @@ func (t translator) in(left, right ast.Expr) ast.Expr {
 	return &ast.AndExpr{Left: t.call("in", firsts...), Right: t.anyOf(alternatives)}
 }
 
+// maxRowColumns bounds the depth of a comparison of rows. A table of MySQL has no more columns.
+const maxRowColumns = 4096
+
 func (t translator) compareRows(operator string, a, b ast.ValTuple) ast.Expr {
+	if len(a) > maxRowColumns || !t.plan.fits() {
+		return failing(expr.Refuse("a comparison of rows with more than 4,096 columns", "compare fewer columns"))
+	}
 	if len(a) == 1 {
 		return t.compare(operator, a[0], b[0])
 	}
