@@ -137,6 +137,14 @@ func (s *pushdownSystem) testForms(t *testing.T) {
 		{join + "WHERE ts < '2000-01-01' GROUP BY host) l ON m.host = l.host AND m.ts = l.t", "filter ts < '2000-01-01T00:00:00Z'; " + latest},
 		{"SELECT * FROM m WHERE (host, ts) IN (SELECT host, MAX(ts) FROM m GROUP BY host)", latest},
 		{"SELECT * FROM m o WHERE id < 99 AND ts = (SELECT MAX(ts) FROM m WHERE host = o.host)", latest},
+		{"SELECT * FROM m o WHERE (SELECT ts FROM m WHERE host = o.host ORDER BY ts DESC LIMIT 1) = ts", latest},
+		{"SELECT id, t FROM (SELECT host AS h, MAX(ts) AS t FROM m GROUP BY host) l LEFT JOIN m ON host = h AND ts = t", latest},
+		{"SELECT id FROM m, (SELECT 1 AS x) d, (SELECT host AS h, MAX(ts) AS t FROM m GROUP BY host) l WHERE host = h AND ts = t", latest},
+		{"SELECT id FROM m o JOIN (SELECT 'a' AS h) d ON host = h WHERE ts = (SELECT MAX(ts) FROM m WHERE host = o.host)", latest},
+		{
+			"SELECT o.id, l.id FROM m o, LATERAL (SELECT id FROM m WHERE host = o.host ORDER BY ts DESC, id LIMIT 2) l WHERE o.id < 200",
+			"filter id < 200 | planned for each outer row",
+		},
 
 		// These need more rows than their form suggests.
 		{"SELECT SUM(DISTINCT n) FROM m", "first 1 for each n"},

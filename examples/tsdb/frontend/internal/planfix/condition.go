@@ -24,7 +24,7 @@ func (r *rewriter) rejectAggregates(list ...sql.Expression) {
 }
 
 // hashable rewrites an equality between two tables, including those that USING stands for.
-func (r *rewriter) hashable(e sql.Expression) sql.Expression {
+func (r *failure) hashable(e sql.Expression) sql.Expression {
 	sides := e.Children()
 	if !is[*expression.Equals](e) {
 		if c, ok := e.(*expr.Call); !ok || c.FunctionName() != "=" || anyHas(sides, staysAbove) {

@@ -32,10 +32,10 @@ func (x *executor) Build(ctx *sql.Context, n sql.Node, outer sql.Row) (sql.RowIt
 		return &blockingIter{compute: func(ctx *sql.Context) ([]sql.Row, error) { return groupRows(ctx, n, x.read(ctx, n.Child, outer)) }}, nil
 	case *plan.Window:
 		return &blockingIter{compute: func(ctx *sql.Context) ([]sql.Row, error) { return windowRows(ctx, n, x.read(ctx, n.Child, outer)) }}, nil
-	case *Join:
-		sides := n.Children()
-		left, err := x.all.Build(ctx, sides[0], outer)
-		return &joinIter{RowIter: left, join: n, right: x.read(ctx, sides[1], outer), rightWidth: len(sides[1].Schema())}, err
+	case *Join, *plan.Filter:
+		if joinAt(n) != nil {
+			return x.join(ctx, n, outer)
+		}
 	case *plan.Limit:
 		if top := withTopN(n.Child, n.Limit); top != nil && !n.CalcFoundRows {
 			return x.all.Build(ctx, plan.NewLimit(n.Limit, top), outer)
@@ -84,7 +84,7 @@ func (x *executor) read(ctx *sql.Context, n sql.Node, outer sql.Row) rows {
 				err = consume(row)
 			}
 		}
-		if errClose := iter.Close(ctx); err == io.EOF { //nolint:errorlint // a wrapped EOF is a failure
+		if errClose := iter.Close(ctx); isEnd(err) {
 			return errClose
 		}
 		return err

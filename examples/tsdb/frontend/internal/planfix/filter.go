@@ -20,14 +20,7 @@ func placeFilters(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
 			n = p.filter(n, c)
 		}
 	case *plan.JoinNode:
-		if node.Op.IsLateral() {
-			return n, transform.SameTree, nil
-		}
-		j := plan.NewJoin(node.Left(), node.Right(), node.Op, nil)
-		for _, c := range expression.SplitConjunction(node.Filter) {
-			j = p.on(j, c)
-		}
-		n = j
+		n = p.join(node.Left(), node.Right(), node.Op, node.Filter)
 	default:
 		return n, transform.SameTree, nil
 	}
@@ -35,6 +28,24 @@ func placeFilters(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
 }
 
 type placer struct{ failure }
+
+// join returns a join with its conditions in place. It turns "a JOIN (b JOIN c)" into the chain
+// "a JOIN b JOIN c", whose tables can be joined in any order.
+func (p *placer) join(left, right sql.Node, op plan.JoinType, condition sql.Expression) sql.Node {
+	conditions := expression.SplitConjunction(condition)
+	if j, ok := right.(*plan.JoinNode); ok && op == plan.JoinTypeInner && !j.Op.IsFullOuter() && !anyHas(j.Expressions(), staysAbove) {
+		var n sql.Node = plan.NewJoin(p.join(left, j.Left(), op, nil), j.Right(), j.Op, j.Filter)
+		for _, c := range conditions {
+			n = p.filter(n, c)
+		}
+		return n
+	}
+	j := plan.NewJoin(left, right, op, nil)
+	for _, c := range conditions {
+		j = p.on(j, c)
+	}
+	return j
+}
 
 // filter returns n with only the rows for which c is true.
 func (p *placer) filter(n sql.Node, c sql.Expression) sql.Node {
@@ -57,10 +68,13 @@ func (p *placer) below(n sql.Node, c sql.Expression) sql.Node {
 	}
 	switch n := n.(type) {
 	case *plan.JoinNode:
-		if !uses(c, n.Right()) {
+		if !is[*expression.Equals](c) {
+			c = p.hashable(c) // above a derived table, its sides had the same table
+		}
+		if !uses(c, n.Right()) && !n.Op.IsFullOuter() {
 			return p.withChildren(n, p.filter(n.Left(), c), n.Right())
 		}
-		if !n.Op.IsLeftOuter() && !n.Op.IsLateral() {
+		if n.Op == plan.JoinTypeInner {
 			return p.on(n, c)
 		}
 		return nil
@@ -83,17 +97,14 @@ func (p *placer) below(n sql.Node, c sql.Expression) sql.Node {
 // on adds c to the condition of a join.
 func (p *placer) on(j *plan.JoinNode, c sql.Expression) *plan.JoinNode {
 	switch {
-	case canMove(c) && !uses(c, j.Left()):
+	case canMove(c) && !uses(c, j.Left()) && !j.Op.IsFullOuter() && !plan.IsEmptyTable(j.Right()):
 		return plan.NewJoin(j.Left(), p.filter(j.Right(), c), j.Op, j.Filter)
-	case canMove(c) && !uses(c, j.Right()) && !j.Op.IsLeftOuter():
+	case canMove(c) && !uses(c, j.Right()) && j.Op == plan.JoinTypeInner:
 		return plan.NewJoin(p.filter(j.Left(), c), j.Right(), j.Op, j.Filter)
 	case j.Filter != nil:
 		c = expression.NewAnd(j.Filter, c)
 	}
-	if j.Op.IsLeftOuter() {
-		return plan.NewLeftOuterJoin(j.Left(), j.Right(), c)
-	}
-	return plan.NewInnerJoin(j.Left(), j.Right(), c)
+	return plan.NewJoin(j.Left(), j.Right(), j.Op, c)
 }
 
 func canMove(c sql.Expression) bool {

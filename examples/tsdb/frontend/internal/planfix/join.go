@@ -2,7 +2,6 @@ package planfix
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/dolthub/go-mysql-server/sql"
 	"github.com/dolthub/go-mysql-server/sql/analyzer"
@@ -10,18 +9,25 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/plan"
 	"github.com/dolthub/go-mysql-server/sql/transform"
 	"github.com/dolthub/go-mysql-server/sql/types"
+
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/expr"
 )
 
-// Join is an inner or a left join. It reads its right side once, into a hash table.
-type Join struct {
-	sql.Node
-	// Filter is never nil.
-	Filter  sql.Expression
-	IsOuter bool
+// Join is an inner, left or full join. Its type hides it from the engine's rules.
+type Join struct{ *plan.JoinNode }
+
+// WithChildren implements sql.Node.
+func (j *Join) WithChildren(children ...sql.Node) (sql.Node, error) {
+	return &Join{plan.NewJoin(children[0], children[1], j.Op, j.Filter)}, nil
+}
+
+// WithExpressions implements sql.Expressioner.
+func (j *Join) WithExpressions(list ...sql.Expression) (sql.Node, error) {
+	return &Join{plan.NewJoin(j.Left(), j.Right(), j.Op, list[0])}, nil
 }
 
 // planJoins takes the place of the engine's join planner, which loses conditions when it changes
-// the order of tables. Tables are joined in the written order.
+// the order of tables. The plan keeps the written order. joinGraph chooses the order of execution.
 func planJoins(
 	_ *sql.Context, _ *analyzer.Analyzer, n sql.Node, _ *plan.Scope, _ analyzer.RuleSelector, _ *sql.QueryFlags,
 ) (sql.Node, transform.TreeIdentity, error) {
@@ -30,8 +36,8 @@ func planJoins(
 		return nil, placed, err
 	}
 	n, replaced, err := transform.Node(n, func(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
-		if j, ok := n.(*plan.JoinNode); ok && !j.Op.IsLateral() {
-			return &Join{j, cmp.Or(j.Filter, alwaysTrue()), j.Op.IsLeftOuter()}, transform.NewTree, nil
+		if j, ok := n.(*plan.JoinNode); ok {
+			return &Join{plan.NewJoin(j.Left(), j.Right(), j.Op, cmp.Or(j.Filter, alwaysTrue()))}, transform.NewTree, nil
 		}
 		return n, transform.SameTree, nil
 	})
@@ -40,96 +46,53 @@ func planJoins(
 
 func alwaysTrue() sql.Expression { return expression.NewLiteral(true, types.Boolean) }
 
-// WithChildren implements sql.Node.
-func (j *Join) WithChildren(children ...sql.Node) (sql.Node, error) {
-	n, err := j.Node.WithChildren(children...)
-	return &Join{n, j.Filter, j.IsOuter}, err
-}
-
-// Expressions implements sql.Expressioner.
-func (j *Join) Expressions() []sql.Expression { return []sql.Expression{j.Filter} }
-
-// WithExpressions implements sql.Expressioner.
-func (j *Join) WithExpressions(list ...sql.Expression) (sql.Node, error) {
-	return &Join{j.Node, list[0], j.IsOuter}, nil
-}
-
-type joinIter struct {
-	sql.RowIter // the left side
-	join        *Join
-	right       rows
-	rightWidth  int
-	// byKey has the right rows by their values for leftKeys. rest has the other conditions.
-	byKey    map[string][]sql.Row
-	leftKeys []sql.Expression
-	rest     sql.Expression
-	// row starts with the current left row. candidates are the right rows that remain for it.
-	row        sql.Row
-	candidates []sql.Row
-	needsNulls bool
-}
-
-// Next implements sql.RowIter.
-func (i *joinIter) Next(ctx *sql.Context) (sql.Row, error) {
-	for {
-		for len(i.candidates) > 0 {
-			copy(i.rightOf(i.row), i.candidates[0])
-			i.candidates = i.candidates[1:]
-			if v, err := sql.EvaluateCondition(ctx, i.rest, i.row); err != nil || sql.IsTrue(v) {
-				i.needsNulls = false
-				return slices.Clone(i.row), err
-			}
-		}
-		if i.needsNulls {
-			i.needsNulls = false
-			clear(i.rightOf(i.row))
-			return i.row, nil
-		}
-		if err := cmp.Or(i.nextLeft(ctx), ctx.Err()); err != nil {
-			return nil, err
-		}
+// join returns n as an inner, left or full join. A LATERAL table becomes a subquery in the
+// condition, because the engine's lateral join mixes up the positions of columns.
+func (r *rewriter) join(n *plan.JoinNode) sql.Node {
+	left, right, op := r.node(n.Left()), r.node(n.Right()), plan.JoinTypeInner
+	if n.Op.IsLeftOuter() || n.Op == plan.JoinTypeLateralLeft {
+		op = plan.JoinTypeLeftOuter
+	} else if n.Op.IsFullOuter() {
+		op = plan.JoinTypeFullOuter
 	}
+	var conditions []sql.Expression
+	if t, ok := right.(*plan.SubqueryAlias); ok && n.Right().(*plan.SubqueryAlias).IsLateral && !t.Correlated.SubsetOf(r.outer) {
+		if op == plan.JoinTypeFullOuter {
+			r.ok(expr.Refuse("FULL JOIN of a LATERAL table that reads the other side", "use LEFT JOIN"))
+		}
+		conditions = append(conditions, lateral{expression.Tuple{plan.NewSubquery(t.Child, t.TextDefinition).WithCorrelated(t.Correlated)}})
+		right = plan.NewEmptyTableWithSchema(t.Schema()).(plan.TableIdNode).WithId(t.Id()).WithColumns(t.Columns())
+	}
+	if n.Filter != nil {
+		conditions = append(conditions, r.condition(r.expr(n.Filter)))
+	}
+	return plan.NewJoin(left, right, op, expression.JoinAnd(conditions...))
 }
 
-func (i *joinIter) rightOf(row sql.Row) sql.Row { return row[len(row)-i.rightWidth:] }
+// lateral is a part of a join's condition. Its one subquery returns the right rows for a left row.
+// The right side of the join is an empty table that only declares the columns.
+type lateral struct{ expression.Tuple }
 
-func (i *joinIter) nextLeft(ctx *sql.Context) error {
-	left, err := i.RowIter.Next(ctx)
-	if err != nil {
-		return err
-	}
-	i.row = slices.Concat(left, make(sql.Row, i.rightWidth))
-	if i.byKey == nil {
-		if err := i.loadRight(ctx, len(left)); err != nil {
-			return err
-		}
-	}
-	key, _, err := joinKey(ctx, i.leftKeys, i.row)
-	i.candidates, i.needsNulls = i.byKey[key], i.join.IsOuter
-	return err
+// WithChildren implements sql.Expression.
+func (lateral) WithChildren(children ...sql.Expression) (sql.Expression, error) {
+	return lateral{children}, nil
 }
 
-func (i *joinIter) loadRight(ctx *sql.Context, leftWidth int) error {
-	leftKeys, rightKeys, rest := splitEqualities(i.join.Filter, func(f *expression.GetField) bool { return f.Index() < leftWidth })
-	i.byKey, i.leftKeys, i.rest = map[string][]sql.Row{}, leftKeys, cmp.Or(expression.JoinAnd(rest...), alwaysTrue())
-	return i.right(func(row sql.Row) error {
-		copy(i.rightOf(i.row), i.rightOf(row))
-		key, ok, err := joinKey(ctx, rightKeys, i.row)
-		if ok {
-			i.byKey[key] = append(i.byKey[key], i.rightOf(row))
-		}
-		return err
-	})
-}
+// Type implements sql.Expression.
+func (lateral) Type() sql.Type { return types.Boolean }
 
-// joinKey concatenates sides of expr.HashableEquals. It returns false if one is NULL.
-func joinKey(ctx *sql.Context, sides []sql.Expression, row sql.Row) (key string, ok bool, err error) {
-	for _, e := range sides {
-		v, err := e.Eval(ctx, row)
-		if v == nil {
-			return "", false, err
+// String implements sql.Expression.
+func (l lateral) String() string { return "LATERAL " + l.Tuple[0].String() }
+
+func (l lateral) rows(ctx *sql.Context, left sql.Row) ([]*joinRow, error) {
+	results, err := l.Tuple[0].(*plan.Subquery).EvalMultiple(ctx, left)
+	all := make([]*joinRow, len(results))
+	for i, result := range results {
+		values, isTuple := result.([]expr.Value)
+		if !isTuple {
+			values = []expr.Value{result}
 		}
-		key += string(v.([]byte))
+		all[i] = &joinRow{values: values}
 	}
-	return key, true, nil
+	return all, err
 }

@@ -23,7 +23,7 @@ import (
 // engine's expressions.
 var wrongRules = []string{
 	"eraseProjection", "flattenDistinct", "hoistOutOfScopeFilters", "inlineSubqueryAliasRefs",
-	"moveJoinCondsToFilter", "pushFilters", "pushdownSubqueryAliasFilters", "replaceCrossJoins",
+	"moveJoinConditionsToFilter", "pushFilters", "pushdownSubqueryAliasFilters", "replaceCrossJoins",
 	"simplifyFilters", "unnestExistsSubqueries", "validateOperands", "validateAggregations",
 }
 
@@ -71,8 +71,6 @@ type rewriter struct {
 	workingName string
 	// volatileTables has the derived tables with random values.
 	volatileTables []sql.Node
-	// depth counts the enclosing subqueries in expressions.
-	depth int
 	// outer has the columns of enclosing queries that the current subquery uses.
 	outer sql.ColSet
 	// volatiles counts the calls such as RAND() so far.
@@ -122,12 +120,7 @@ func (r *rewriter) node(n sql.Node) sql.Node {
 			return n
 		}
 	case *plan.JoinNode:
-		r.checkLateral(n)
-		rewritten := r.withChildren(n, r.node(n.Left()), r.node(n.Right())).(*plan.JoinNode)
-		if n.Filter != nil {
-			rewritten.Filter = r.condition(r.expr(n.Filter))
-		}
-		return rewritten
+		return r.join(n)
 	case *plan.Limit:
 		if l, ok := n.Limit.(*expression.Literal); ok {
 			rows, _ := l.Value().(int64)

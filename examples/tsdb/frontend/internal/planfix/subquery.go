@@ -20,7 +20,9 @@ func (r *rewriter) nested(n sql.Node, correlated sql.ColSet) sql.Node {
 
 func (r *rewriter) derivedTable(n *plan.SubqueryAlias) sql.Node {
 	before := r.volatiles
-	rewritten := r.withChildren(n.WithScopeMapping(nil), r.nested(n.Child, n.Correlated))
+	table := n.WithScopeMapping(nil)
+	table.IsLateral, table.OuterScopeVisibility = false, !n.Correlated.Empty()
+	rewritten := r.withChildren(table, r.nested(n.Child, n.Correlated))
 	if r.volatiles > before {
 		if slices.Contains(r.volatileTables, n.Child) {
 			r.ok(expr.Refuse("reading a WITH query with random values twice", "store its rows in a table"))
@@ -53,9 +55,7 @@ func (r *rewriter) noteTypes(ids sql.ColSet, schema sql.Schema) {
 
 func (r *rewriter) subquery(s *plan.Subquery) *plan.Subquery {
 	before := r.volatiles
-	r.depth++
 	s = s.WithQuery(r.nested(s.Query, s.Correlated()))
-	r.depth--
 	if r.err == nil && slices.ContainsFunc(each(selectList(s.Query), withoutAlias), is[*expression.CollatedExpression]) {
 		r.ok(expr.Refuse("COLLATE on the result of a subquery", "put it on the other side of the comparison"))
 	}
@@ -63,13 +63,4 @@ func (r *rewriter) subquery(s *plan.Subquery) *plan.Subquery {
 		return s.WithVolatile()
 	}
 	return s
-}
-
-// checkLateral refuses the lateral joins for which the engine mixes up the positions of columns.
-func (r *rewriter) checkLateral(n *plan.JoinNode) {
-	_, isNested := n.Right().(*plan.JoinNode)
-	left, _ := n.Left().(*plan.SubqueryAlias)
-	if n.Op.IsLateral() && (r.depth > 0 || !r.outer.Empty() || isNested || left != nil && left.IsLateral) {
-		r.ok(expr.Refuse("LATERAL in a subquery or with a RIGHT JOIN", "use a window function, or a subquery in the select list"))
-	}
 }

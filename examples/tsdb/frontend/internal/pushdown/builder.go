@@ -56,6 +56,8 @@ type Builder struct {
 	Cluster Cluster
 	// ToSQLError converts the errors of Cluster.
 	ToSQLError func(error) error
+	// indexes is set in the copy that runs the correlated subqueries of one statement.
+	indexes map[string]*index
 }
 
 // Build implements sql.NodeExecBuilder.
@@ -67,7 +69,7 @@ func (b *Builder) Build(ctx *sql.Context, n sql.Node, row sql.Row) (sql.RowIter,
 	p := planner{Builder: b, ctx: ctx, disabled: enabled == int8(0)}
 	if describe, ok := n.(*plan.DescribeQuery); ok {
 		n, err = p.explain(describe)
-	} else {
+	} else if n, err = b.withIndexes(n); err == nil {
 		n, err = p.rewrite(n)
 	}
 	if err != nil {
@@ -130,9 +132,6 @@ func (p planner) pushReduction(n sql.Node) (sql.Node, error) {
 func (p planner) rewriteChildren(n sql.Node) (sql.Node, error) {
 	children, changed := slices.Clone(n.Children()), false
 	for i, child := range children {
-		if _, isLateral := n.(*plan.JoinNode); isLateral && i > 0 {
-			break // the layout of these rows is known only while the join runs
-		}
 		if !readsTable(child) {
 			continue
 		}
@@ -151,8 +150,8 @@ func (p planner) rewriteChildren(n sql.Node) (sql.Node, error) {
 // readsTable reports whether n or a node below it is a Table.
 func readsTable(n sql.Node) bool {
 	if t, ok := n.(*plan.ResolvedTable); ok {
-		_, ok = t.UnderlyingTable().(Table)
-		return ok
+		table, _ := tableOf(t)
+		return table != nil
 	}
 	return n != nil && slices.ContainsFunc(n.Children(), readsTable)
 }

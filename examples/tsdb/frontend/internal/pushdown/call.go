@@ -28,7 +28,7 @@ func isConstant(e sql.Expression) bool { return isPure(e) && len(columnsOf(e)) =
 // a statement.
 func isPure(e sql.Expression) bool {
 	switch e.(type) {
-	case *expression.Literal, *expression.UserVar, *columnRef:
+	case *expression.Literal, outerValue, *expression.UserVar, *columnRef:
 		return true
 	case *expr.Call, *expression.And, *expression.Or, *expression.Not, *expression.CollatedExpression:
 		return !slices.ContainsFunc(e.Children(), func(arg sql.Expression) bool { return !isPure(arg) })

@@ -1,6 +1,7 @@
 package pushdown
 
 import (
+	"cmp"
 	"reflect"
 	"slices"
 
@@ -17,57 +18,58 @@ import (
 
 // pushLatestJoin handles the join of a table with its own "SELECT series, MAX(ts) GROUP BY series".
 func (p planner) pushLatestJoin(n *planfix.Join) (sql.Node, error) {
-	if n.IsOuter {
-		return nil, nil
+	inner := n
+	if right := trace(n.Right()); n.Op.IsLeftOuter() && right.isPlain() && len(right.filters) == 0 {
+		// Without filters on the rows, the shared scan keeps all groups of the left side.
+		inner = &planfix.Join{JoinNode: plan.NewInnerJoin(n.Left(), n.Right(), n.Filter)}
 	}
-	sides := []*relation{trace(n.Children()[0]), trace(n.Children()[1])}
-	if sides[0] == nil || sides[1] == nil {
-		return nil, nil
+	j := traceJoin(inner)
+	for r, rows := range j.traced {
+		for g, groups := range j.traced {
+			if shared := p.planLatest(rows, groups, j.filters); shared != nil && (inner == n || j.nodes[r] == n.Right()) {
+				rewritten, err := j.withScan(n, r, shared)
+				if err == nil {
+					rewritten, err = j.withScan(rewritten, g, shared)
+				}
+				if err != nil {
+					return nil, err
+				}
+				return p.rewrite(rewritten)
+			}
+		}
 	}
-	outer := len(sides[1].fields) - len(n.Children()[1].Schema())
-	joined := relation{fields: slices.Concat(sides[0].fields, sides[1].fields[outer:])}
-	rows, groups := sides[0], sides[1]
-	if rows.grouped {
-		rows, groups = groups, rows
-	}
-	shared := p.planLatest(rows, groups, expression.SplitConjunction(joined.resolve(n.Filter)))
-	if shared == nil {
-		return nil, nil
-	}
-	left, err := withScan(n.Children()[0], shared.as(sides[0].table))
-	if err != nil {
-		return nil, err
-	}
-	right, err := withScan(n.Children()[1], shared.as(sides[1].table))
-	if err != nil {
-		return nil, err
-	}
-	return n.WithChildren(left, right)
+	return nil, nil
 }
 
 // pushLatestSubquery handles "(series, ts) IN (SELECT series, MAX(ts) …)", and a comparison of ts
 // with the MAX(ts) of a subquery, which may be correlated by the series.
 func (p planner) pushLatestSubquery(n *plan.Filter) (sql.Node, error) {
-	rows := trace(n)
-	if !rows.isPlain() {
-		return nil, nil
-	}
 	for _, f := range expression.SplitConjunction(n.Expression) {
 		left, subquery := asSubqueryMatch(f)
 		if subquery == nil {
 			continue
 		}
-		groups := rows.traceSubquery(subquery)
+		j := traceJoin(n.Child)
+		if trace(n) != nil {
+			j = traceJoin(n) // the other conditions of n belong to its only table
+		}
+		if len(j.traced) == 0 {
+			break
+		}
+		groups := j.traceSubquery(subquery)
 		if groups == nil {
 			continue
 		}
-		match := expression.NewEquals(rows.resolve(left), expression.NewTuple(groups.fields...))
-		if shared := p.planLatest(rows, groups, []sql.Expression{match}); shared != nil {
-			filter, err := withSubqueryScan(n.Expression, subquery, shared.as(groups.table))
-			if err != nil {
-				return nil, err
+		match := expression.NewEquals(j.resolve(left), expression.NewTuple(groups.fields...))
+		for r, rows := range j.traced {
+			if shared := p.planLatest(rows, groups, []sql.Expression{match}); shared != nil {
+				filter, errFilter := withSubqueryScan(n.Expression, subquery, shared.as(groups.table))
+				rewritten, err := j.withScan(n, r, shared)
+				if err = cmp.Or(err, errFilter); err != nil {
+					return nil, err
+				}
+				return p.rewrite(plan.NewFilter(filter, rewritten.Children()[0]))
 			}
-			return withScan(plan.NewFilter(filter, n.Child), shared.as(rows.table))
 		}
 	}
 	return nil, nil
@@ -77,8 +79,11 @@ func (p planner) pushLatestSubquery(n *plan.Filter) (sql.Node, error) {
 func asSubqueryMatch(e sql.Expression) (left sql.Expression, subquery *plan.Subquery) {
 	_, isIn := e.(*expr.InSubquery)
 	if name, _ := asCall(e); isIn || name == "=" {
-		subquery, _ = e.Children()[1].(*plan.Subquery)
-		return e.Children()[0], subquery
+		for i, side := range slices.Backward(e.Children()) {
+			if subquery, ok := side.(*plan.Subquery); ok {
+				return e.Children()[1-i], subquery
+			}
+		}
 	}
 	return nil, nil
 }
@@ -99,7 +104,7 @@ func withSubqueryScan(e sql.Expression, subquery *plan.Subquery, s *scan) (sql.E
 // pass the conditions in match. One read serves both rows and groups. With two reads, a write
 // between them would make its series vanish from the result.
 func (p planner) planLatest(rows, groups *relation, match []sql.Expression) *scan {
-	if !rows.isPlain() || !groups.grouped || rows.table.Definition().ID != groups.table.Definition().ID {
+	if !rows.isPlain() || !groups.grouped || cmp.Or(rows.shared, groups.input.shared) != nil || rows.table.Definition().ID != groups.table.Definition().ID {
 		return nil
 	}
 	series, filters, ok := matchedSeries(rows, groups, match)
@@ -117,7 +122,7 @@ func (p planner) planLatest(rows, groups *relation, match []sql.Expression) *sca
 	columns := slices.Concat(columnNames(rows.table), columnNames(groups.table))
 	slices.Sort(columns)
 	q := &query.Query{Columns: slices.Compact(columns), GroupBy: series, OrderBy: []query.SortKey{order}, WithTies: true}
-	return &scan{builder: p.Builder, conditions: conditions, reduction: q, shared: &sharedRows{}}
+	return &scan{builder: p.Builder, conditions: conditions, reduction: q, shared: &sharedRows{indexes: map[string]*index{}}}
 }
 
 // matchedSeries returns the columns that define the groups, by GROUP BY or by correlation, and the
@@ -134,7 +139,7 @@ func matchedSeries(rows, groups *relation, match []sql.Expression) (series []que
 		columns := columnsOf(f)
 		own := slices.IndexFunc(columns, func(c *columnRef) bool { return c.owner == groups.input })
 		switch {
-		case !slices.ContainsFunc(columns, func(c *columnRef) bool { return c.owner == rows }):
+		case !slices.ContainsFunc(columns, func(c *columnRef) bool { return c.owner != groups.input }):
 			filters = append(filters, f)
 		case len(columns) == 2 && own >= 0 && equates([]sql.Expression{f}, rows, columns[own].Name(), columns[own]):
 			series = append(series, columns[own].term())

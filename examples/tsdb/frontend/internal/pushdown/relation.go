@@ -1,10 +1,12 @@
 package pushdown
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/dolthub/go-mysql-server/sql"
 	"github.com/dolthub/go-mysql-server/sql/expression"
+	"github.com/dolthub/go-mysql-server/sql/expression/function/aggregation"
 	"github.com/dolthub/go-mysql-server/sql/plan"
 	"github.com/dolthub/go-mysql-server/sql/transform"
 	"github.com/dolthub/go-mysql-server/sql/types"
@@ -13,6 +15,7 @@ import (
 	"github.com/metasrv/metasrv/client/query"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/column"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/expr"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/planfix"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -20,6 +23,8 @@ import (
 // expressions are resolved: they refer to columns by columnRef, and have no aliases.
 type relation struct {
 	table Table
+	// shared is set if planLatest has chosen the rows of the table.
+	shared *scan
 	// fields has an expression for each position of a row.
 	fields []sql.Expression
 	// filters are the conditions that the rows have passed, apart from the filters of input.
@@ -72,12 +77,21 @@ func trace(n sql.Node) *relation {
 	return r
 }
 
+// tableOf returns the Table of n or nil, and the scan that planLatest has put in its place.
+func tableOf(n *plan.ResolvedTable) (Table, *scan) {
+	if s, ok := n.UnderlyingTable().(*scan); ok && s.shared != nil {
+		return s.source, s
+	}
+	t, _ := n.UnderlyingTable().(Table)
+	return t, nil
+}
+
 func traceTable(n *plan.ResolvedTable) *relation {
-	t, ok := n.UnderlyingTable().(Table)
-	if !ok {
+	t, shared := tableOf(n)
+	if t == nil {
 		return nil
 	}
-	r := &relation{table: t}
+	r := &relation{table: t, shared: shared}
 	for i, c := range t.Schema() {
 		stored, _ := t.Definition().Column(c.Name)
 		field := expression.NewGetField(i, c.Type, stored.GetName(), c.Nullable)
@@ -118,7 +132,7 @@ func (r *relation) resolve(e sql.Expression) sql.Expression {
 			}
 			// A literal yields to the collation of a column, and an outer column doesn't.
 			if t, ok := e.Type().(sql.StringType); !ok || t.Collation() == column.Collation {
-				return expression.NewLiteral(outer.Value(), e.Type()), transform.NewTree, nil
+				return outerValue{expression.NewLiteral(outer.Value(), e.Type())}, transform.NewTree, nil
 			}
 		}
 		return e, transform.SameTree, nil
@@ -137,7 +151,8 @@ func (r *relation) resolveAll(list []sql.Expression) []sql.Expression {
 	return resolved
 }
 
-// outerValue is a value of the outer row, which the engine puts before each row of a subquery.
+// outerValue is a value of the outer row, which the engine puts before each row of a subquery. It
+// gets its type when a field is resolved to it.
 type outerValue struct{ *expression.Literal }
 
 func outerFields(row sql.Row) []sql.Expression {
@@ -162,11 +177,95 @@ func (r *relation) traceSubquery(s *plan.Subquery) *relation {
 	if err != nil {
 		return nil
 	}
-	inner := trace(n)
+	inner := cmp.Or(trace(n), traceFirstValue(n))
 	if inner != nil {
-		inner.fields = inner.fields[len(outer):]
+		inner.fields = inner.fields[len(inner.fields)-len(s.Query.Schema()):]
 	}
 	return inner
+}
+
+// traceFirstValue describes "SELECT c … ORDER BY c LIMIT 1" as MIN(c) or MAX(c), or returns nil.
+func traceFirstValue(n sql.Node) *relation {
+	limit, ok := n.(*plan.Limit)
+	if !ok || limit.Limit.String() != "1" || len(n.Schema()) != 1 {
+		return nil
+	}
+	order, input := sortBelow(limit.Child)
+	r := trace(input)
+	if len(order) != 1 || !r.isPlain() {
+		return nil
+	}
+	key := r.resolve(order[0].Column)
+	if c, ok := key.(*columnRef); !ok || r.selected(limit.Child) != c {
+		return nil
+	}
+	extreme := []sql.Expression{aggregation.NewMin(key)}
+	if order[0].Order == sql.Descending {
+		extreme[0] = aggregation.NewMax(key)
+	}
+	return &relation{table: r.table, fields: extreme, input: r, computed: extreme, grouped: true}
+}
+
+// selected returns the first item of a subquery's select list n, if n reads the sorted rows of r.
+func (r *relation) selected(n sql.Node) sql.Expression {
+	if items, ok := n.Children()[0].(*plan.Project); ok {
+		switch items.Child.(type) {
+		case *plan.Sort, *plan.TopN:
+			return r.resolve(items.Projections[0])
+		}
+	}
+	return nil
+}
+
+// joinInputs describes a chain of inner and left joins, or a single table. Only inner joins add
+// conditions to its filters.
+type joinInputs struct {
+	relation
+	// nodes are the inputs that trace can describe, and traced has their relations.
+	nodes  []sql.Node
+	traced []*relation
+}
+
+// traceJoin leaves out the right sides of outer joins. Their fields are impure.
+func traceJoin(n sql.Node) *joinInputs {
+	j, conditions := &joinInputs{}, []sql.Expression{}
+	var outer []sql.Expression
+	for n != nil {
+		input, isOptional := n, false
+		n = nil
+		if join, ok := input.(*planfix.Join); ok && !join.Op.IsFullOuter() {
+			if n, input, isOptional = join.Left(), join.Right(), join.Op.IsLeftOuter(); !isOptional {
+				conditions = append(conditions, expression.SplitConjunction(join.Filter)...)
+			}
+		}
+		var fields []sql.Expression
+		for _, c := range input.Schema() {
+			fields = append(fields, expression.NewGetField(-1, c.Type, c.Name, true))
+		}
+		if r := trace(input); r != nil && !isOptional {
+			outer, fields = r.fields[:len(r.fields)-len(fields)], r.fields[len(r.fields)-len(fields):]
+			j.nodes, j.traced = append(j.nodes, input), append(j.traced, r)
+		}
+		j.fields = slices.Concat(fields, j.fields)
+	}
+	if j.fields = slices.Concat(outer, j.fields); len(j.traced) > 0 {
+		j.filters = j.resolveAll(conditions)
+	}
+	return j
+}
+
+// withScan returns n with s in place of the table of the input with the index i.
+func (j *joinInputs) withScan(n sql.Node, i int, s *scan) (sql.Node, error) {
+	if n == j.nodes[i] {
+		return withScan(n, s.as(j.traced[i].table))
+	}
+	children := slices.Clone(n.Children())
+	at := max(slices.Index(children, j.nodes[i]), 0)
+	var err error
+	if children[at], err = j.withScan(children[at], i, s); err != nil {
+		return nil, err
+	}
+	return n.WithChildren(children...)
 }
 
 // columnRef is a column of a table in a resolved expression. Its index is the position in the

@@ -1,6 +1,7 @@
 package pushdown
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -18,8 +19,8 @@ import (
 	"github.com/metasrv/metasrv/router/partition"
 )
 
-// scan takes the place of a table in a rewritten plan. It is not a Table, so no second rule applies
-// to it.
+// scan takes the place of a table in a rewritten plan. It is not a Table, so no second reduction
+// applies to it.
 type scan struct {
 	sql.Table
 	source     Table
@@ -30,12 +31,16 @@ type scan struct {
 	reduction *query.Query
 	// shared is set if several scans use one result.
 	shared *sharedRows
+	// lookup may be set in a correlated subquery.
+	lookup *lookup
 }
 
 // newScan returns the scan for the filters of r, and the filters that it doesn't apply.
 func (p planner) newScan(r *relation) (*scan, []sql.Expression) {
 	conditions, residual := p.splitFilters(r.filters)
-	return scan{builder: p.Builder, conditions: conditions}.as(r.table), residual
+	s := cmp.Or(r.shared, &scan{conditions: conditions}).as(r.table)
+	s.builder, s.lookup = p.Builder, p.newLookup(r.filters)
+	return s, residual
 }
 
 // as returns a copy of s with the schema of t.
@@ -49,7 +54,7 @@ func (s scan) as(t Table) *scan {
 func (p planner) withReduction(n sql.Node, r *relation, keys []sql.Expression, q query.Query) (sql.Node, error) {
 	s, residual := p.newScan(r)
 	var ok bool
-	if q.GroupBy, ok = p.groupTerms(keys, residual); !ok {
+	if q.GroupBy, ok = p.groupTerms(keys, residual); !ok || r.shared != nil {
 		return nil, nil
 	}
 	s.reduction = &q
@@ -78,6 +83,13 @@ func columnNames(t sql.Table) []string {
 
 // PartitionRows implements sql.Table.
 func (s *scan) PartitionRows(ctx *sql.Context, _ sql.Partition) (sql.RowIter, error) {
+	if s.lookup != nil {
+		return s.lookUp(ctx)
+	}
+	return s.read(ctx)
+}
+
+func (s *scan) read(ctx *sql.Context) (sql.RowIter, error) {
 	if s.reduction == nil {
 		return s.source.Scan(ctx, s.conditions)
 	}
@@ -154,6 +166,8 @@ type sharedRows struct {
 	once sync.Once
 	rows []query.Row
 	err  error
+	// indexes belong to the subquery that reads the rows.
+	indexes map[string]*index
 }
 
 func (r *sharedRows) open(ctx *sql.Context, s *scan) (*sliceRows, error) {

@@ -178,9 +178,6 @@ func (t translator) table(table ast.TableExpr) error {
 	case *ast.ParenTableExpr:
 		return t.tables(table.Exprs...)
 	case *ast.JoinTableExpr:
-		if table.Join == ast.FullOuterJoinStr {
-			return expr.Refuse("FULL OUTER JOIN", "use the UNION of a LEFT JOIN and a RIGHT JOIN")
-		}
 		if on := table.Condition.On; on != nil {
 			table.Condition.On = t.condition(on)
 		}
