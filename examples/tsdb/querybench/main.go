@@ -57,7 +57,7 @@ func benchmark(ctx context.Context, c config, s *servers, out *local.StepPrinter
 	}
 	out.PrintRaw(tableHeading)
 	results := map[query]result{}
-	for _, q := range []query{buckets(large), buckets(small), highest(large), latest(large)} {
+	for _, q := range []query{buckets(large), buckets(small), highest(large), latest(large), latest(small), lateral(large), lateral(small)} {
 		r, err := s.measure(ctx, q)
 		if err != nil {
 			return fmt.Errorf("%s: %w", q.name, err)
@@ -69,5 +69,9 @@ func benchmark(ctx context.Context, c config, s *servers, out *local.StepPrinter
 	if c.oldDatanode != "" {
 		return nil
 	}
-	return checkTargets(results[buckets(large)], results[buckets(small)])
+	return errors.Join(
+		checkTargets(results[buckets(large)], results[buckets(small)]),
+		checkLatestTargets(results[latest(large)], results[latest(small)]),
+		checkLatestTargets(results[lateral(large)], results[lateral(small)]),
+	)
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -10,8 +11,11 @@ import (
 )
 
 // rounds is how often MariaDB and the pushdown take turns. The slow query without the pushdown
-// runs once.
+// has one turn.
 const rounds = 10
+
+// minSampleTime is how long a quick query is repeated in a turn. /proc counts CPU time in 10 ms.
+const minSampleTime = 300 * time.Millisecond
 
 // usage is what the processes of a database have used.
 type usage struct {
@@ -27,22 +31,22 @@ type result struct {
 }
 
 func (s *servers) measure(ctx context.Context, q query) (result, error) {
-	want, err := s.mariadb.answer(ctx, q)
+	reference := query{statement: cmp.Or(q.forMariaDB, q.statement)}
+	want, err := s.mariadb.answer(ctx, reference)
 	if err != nil {
 		return result{}, fmt.Errorf("MariaDB: %w", err)
 	}
 	r := result{answerRows: len(want)}
-	if _, err := s.tsdb.conn.ExecContext(ctx, "SET tsdb_pushdown = OFF"); err != nil {
-		return r, err
-	}
-	if err := s.tsdb.sample(ctx, q, want, &r.off); err != nil {
-		return r, fmt.Errorf("without the pushdown: %w", err)
-	}
-	if _, err := s.tsdb.conn.ExecContext(ctx, "SET tsdb_pushdown = ON"); err != nil {
-		return r, err
+	if !q.needsPushdown {
+		_, errOff := s.tsdb.conn.ExecContext(ctx, "SET tsdb_pushdown = OFF")
+		err := s.tsdb.sample(ctx, q, want, &r.off)
+		_, errOn := s.tsdb.conn.ExecContext(ctx, "SET tsdb_pushdown = ON")
+		if err = cmp.Or(errOff, err, errOn); err != nil {
+			return r, fmt.Errorf("without the pushdown: %w", err)
+		}
 	}
 	for range rounds {
-		if err := s.mariadb.sample(ctx, q, want, &r.mariadb); err != nil {
+		if err := s.mariadb.sample(ctx, reference, want, &r.mariadb); err != nil {
 			return r, fmt.Errorf("MariaDB: %w", err)
 		}
 		if err := s.tsdb.sample(ctx, q, want, &r.on); err != nil {
@@ -57,24 +61,27 @@ func (u usage) perRound() usage {
 	return usage{u.cpu / rounds, u.frontendCPU / rounds, u.received / rounds}
 }
 
-// sample runs q once, adds its usage to sum, and checks its answer.
+// sample repeats q for minSampleTime, checks its answers, and adds its mean usage to sum.
 func (d database) sample(ctx context.Context, q query, want []point, sum *usage) error {
 	before, err := d.usage()
 	if err != nil {
 		return err
 	}
-	got, err := d.answer(ctx, q)
-	if err != nil {
-		return err
+	var runs int64
+	for start := time.Now(); runs == 0 || time.Since(start) < minSampleTime; runs++ {
+		got, err := d.answer(ctx, q)
+		if err = cmp.Or(err, checkAnswer(got, want)); err != nil {
+			return err
+		}
 	}
 	after, err := d.usage()
 	if err != nil {
 		return err
 	}
-	sum.cpu += after.cpu - before.cpu
-	sum.frontendCPU += after.frontendCPU - before.frontendCPU
-	sum.received += after.received - before.received
-	return checkAnswer(got, want)
+	sum.cpu += (after.cpu - before.cpu) / time.Duration(runs)
+	sum.frontendCPU += (after.frontendCPU - before.frontendCPU) / time.Duration(runs)
+	sum.received += (after.received - before.received) / runs
+	return nil
 }
 
 // usage returns the usage since the start of the processes.

@@ -11,11 +11,25 @@ const tableHeading = "| query | rows: table; answer | MariaDB | pushdown | all p
 // tableRows returns the rows for docs/performance.md.
 func (r result) tableRows(q query) string {
 	cells := func(u usage) string {
-		return fmt.Sprintf("%d ms | %d ms, %.1f %% | %d kB",
-			u.cpu.Milliseconds(), u.frontendCPU.Milliseconds(), 100*u.frontendCPU.Seconds()/u.cpu.Seconds(), u.received/1000)
+		return fmt.Sprintf("%.1f ms | %.1f ms, %.1f %% | %d kB",
+			1000*u.cpu.Seconds(), 1000*u.frontendCPU.Seconds(), 100*u.frontendCPU.Seconds()/u.cpu.Seconds(), u.received/1000)
 	}
-	return fmt.Sprintf("| %s | %d; %d | %d ms | ON | %s |\n| | | | OFF | %s |\n",
-		q.name, q.table.rows, r.answerRows, r.mariadb.cpu.Milliseconds(), cells(r.on), cells(r.off))
+	rows := fmt.Sprintf("| %s | %d; %d | %.1f ms | ON | %s |\n", q.name, q.table.rows, r.answerRows, 1000*r.mariadb.cpu.Seconds(), cells(r.on))
+	if !q.needsPushdown {
+		rows += fmt.Sprintf("| | | | OFF | %s |\n", cells(r.off))
+	}
+	return rows
+}
+
+// checkLatestTargets checks the results for the latest rows of long and of short series.
+func checkLatestTargets(long, short result) error {
+	switch {
+	case long.on.cpu > 10*long.mariadb.cpu:
+		return errors.New("the latest rows take more than 10 times MariaDB's CPU time")
+	case long.on.cpu > short.on.cpu*3/2:
+		return errors.New("the latest rows take over 50 % more CPU time for longer series")
+	}
+	return nil
 }
 
 // checkTargets checks the results of one query over many and over few rows, in the same groups.

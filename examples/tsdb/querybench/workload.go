@@ -51,18 +51,31 @@ func (t table) create(ctx context.Context, conn *sql.Conn) error {
 type query struct {
 	name, statement string
 	table           table
+	// forMariaDB is set if MariaDB needs another statement for the same answer.
+	forMariaDB string
+	// needsPushdown is true if the query would read the table for each host without it.
+	needsPushdown bool
 }
 
 // buckets returns the query of a Grafana panel.
 func buckets(t table) query {
-	return query{"hourly average", "SELECT host, UNIX_TIMESTAMP(ts) DIV 3600 * 3600 AS t, AVG(busy) FROM " + t.name + " GROUP BY 1, 2 ORDER BY 2, 1", t}
+	statement := "SELECT host, UNIX_TIMESTAMP(ts) DIV 3600 * 3600 AS t, AVG(busy) FROM " + t.name + " GROUP BY 1, 2 ORDER BY 2, 1"
+	return query{name: "hourly average", statement: statement, table: t}
 }
 
 func highest(t table) query {
-	return query{"ten highest values", "SELECT host, ts, busy FROM " + t.name + " ORDER BY busy DESC, host, ts LIMIT 10", t}
+	return query{name: "ten highest values", statement: "SELECT host, ts, busy FROM " + t.name + " ORDER BY busy DESC, host, ts LIMIT 10", table: t}
 }
 
 func latest(t table) query {
-	return query{"latest row of each host", fmt.Sprintf("SELECT host, ts, busy FROM %[1]s "+
-		"JOIN (SELECT host AS h, MAX(ts) AS t FROM %[1]s GROUP BY host) l ON host = h AND ts = t ORDER BY host", t.name), t}
+	statement := fmt.Sprintf("SELECT host, ts, busy FROM %[1]s "+
+		"JOIN (SELECT host AS h, MAX(ts) AS t FROM %[1]s GROUP BY host) l ON host = h AND ts = t ORDER BY host", t.name)
+	return query{name: "latest row of each host", statement: statement, table: t}
+}
+
+// lateral returns the query "lastpoint" of TSBS. MariaDB lacks LATERAL.
+func lateral(t table) query {
+	statement := fmt.Sprintf("SELECT host, ts, busy FROM (SELECT DISTINCT host FROM %[1]s) h, "+
+		"LATERAL (SELECT ts, busy FROM %[1]s WHERE host = h.host ORDER BY ts DESC LIMIT 1) l ORDER BY host", t.name)
+	return query{name: "latest row, with LATERAL", statement: statement, table: t, forMariaDB: latest(t).statement, needsPushdown: true}
 }
