@@ -398,7 +398,7 @@ tsdb-load: build ## Measure how many rows and queries a second the example datab
 .PHONY: sql-compare
 sql-compare: $(BIN)/released/254450c/tsdb ## Compare the example database's SQL answers with MariaDB's and a release's (needs mariadb-server; ONLY=regexp)
 	@$(NEW_SEED)
-	$(GO) test -C examples/tsdb ./frontend -count=1 -v -timeout 1h -run '^TestAgainstMariaDB' -mariadb -release $< -only "$${ONLY:-}"
+	$(GO) test -C examples/tsdb ./frontend -count=1 -v -timeout 1h -tags enginetest -run '^TestAgainst(MariaDB|EngineTests)' -mariadb -release $< -only "$${ONLY:-}"
 
 .PHONY: node-faults
 node-faults: ## Time the failover of datanodes that send heartbeats but can't serve (needs strace), then run full load for DURATION
@@ -413,7 +413,7 @@ prometheus: ## Let Prometheus write to the example database for DURATION (5m) un
 
 .PHONY: sql-record
 sql-record: ## Record the answers that make simulations compares with (needs mariadb-server, and MYSQLD=path of MySQL 8.4)
-	$(GO) test -C examples/tsdb ./frontend -count=1 -run '^TestRecordAnswers' -record "$${MYSQLD:?name the mysqld of MySQL 8.4}"
+	$(GO) test -C examples/tsdb ./frontend -count=1 -tags enginetest -run '^TestRecordAnswers' -record "$${MYSQLD:?name the mysqld of MySQL 8.4}"
 
 # OLD_DATANODE=bin/released/254450c/tsdb checks the answers with datanodes that make upgrade has built.
 .PHONY: tsdb-query
