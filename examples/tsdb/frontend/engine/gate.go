@@ -82,11 +82,23 @@ func (g *gate) receive() error {
 			refusal = g.admit(command, g.packets[first:], size)
 		}
 		if refusal == nil {
+			if command == mysql.ComPrepare {
+				g.packets[first] = parsable(g.packets[first])
+			}
 			return nil
 		}
 		g.packets = nil
 		return writeError(g.conn, sequence+1, refusal)
 	}
+}
+
+// parsable applies syntax.MakeParsable to a statement to prepare, if that fits into one packet.
+func parsable(packet []byte) []byte {
+	payload := syntax.MakeParsable(string(packet[headerBytes:]))
+	if len(payload) >= mysql.MaxPacketSize {
+		return packet
+	}
+	return append(binary.LittleEndian.AppendUint32(nil, uint32(len(payload))), payload...)
 }
 
 func (g *gate) checkSize(size int64) error {

@@ -32,16 +32,21 @@ func (p parser) ParseSimple(query string) (ast.Statement, error) {
 
 // Parse implements sql.Parser.
 func (p parser) Parse(ctx *sql.Context, query string, multi bool) (ast.Statement, string, string, error) {
-	stmt, parsed, remainder, err := p.Parser.Parse(ctx, syntax.RewritePartitions(syntax.KeepLiterals(query)), multi)
-	stmt, err = finishParse(query, stmt, err)
-	return p.translate(ctx, stmt), parsed, remainder, err
+	return p.ParseWithOptions(ctx, query, ';', multi, sql.LoadSqlMode(ctx).ParserOptions())
 }
 
 // ParseWithOptions implements sql.Parser.
 func (p parser) ParseWithOptions(
 	ctx context.Context, query string, delimiter rune, multi bool, options ast.ParserOptions,
 ) (ast.Statement, string, string, error) {
-	stmt, parsed, remainder, err := p.Parser.ParseWithOptions(ctx, syntax.RewritePartitions(syntax.KeepLiterals(query)), delimiter, multi, options)
+	text := syntax.RewritePartitions(syntax.KeepLiterals(query))
+	stmt, parsed, remainder, err := p.Parser.ParseWithOptions(ctx, text, delimiter, multi, options)
+	if err != nil { // few statements need this slow step
+		stmt, parsed, remainder, err = p.Parser.ParseWithOptions(ctx, syntax.MakeParsable(text), delimiter, multi, options)
+	}
+	if session, ok := ctx.(*sql.Context); ok && err == nil {
+		err = checkSettings(session, parsed)
+	}
 	stmt, err = finishParse(query, stmt, err)
 	return p.translate(ctx, stmt), parsed, remainder, err
 }
@@ -97,7 +102,6 @@ var syntaxHints = []syntaxHint{
 	{regexp.MustCompile(`(?i)\bLESS\s+THAN\s+MAXVALUE\b`), "write VALUES LESS THAN (MAXVALUE)"},
 	{regexp.MustCompile(`(?i)\bLESS\s+THAN\s*\([^)]*\)\s*ENGINE\b`), "remove ENGINE from the partitions"},
 	{regexp.MustCompile(`(?i)\bWITH\s+ROLLUP\b`), "add the totals with UNION ALL"},
-	{regexp.MustCompile(`(?i)[<=>]\s*(ANY|SOME|ALL)\s*\(`), "compare with the subquery's MIN or MAX, or use IN"},
 	{regexp.MustCompile(`(?i)\bINTERVAL\s+'[^']*'\s*[a-z]+_[a-z]+`), "add one INTERVAL for each part of the unit"},
 	{regexp.MustCompile(`@\w+\s*:=`), "use a window function, such as ROW_NUMBER or LAG"},
 }

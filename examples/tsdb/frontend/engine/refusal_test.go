@@ -12,24 +12,17 @@ func TestRefusalsSayWhatToWrite(t *testing.T) {
 	exec(t, db, "INSERT INTO m VALUES (1, 'a', '2026-01-01 02:00:00+02:00'), (2, 'a', NULL)")
 	checkRefusals(t, db, []failure{
 		{"SELECT id FROM m GROUP BY host", 1055, "ANY_VALUE"},
-		{"SELECT host AS h, (SELECT COUNT(*) FROM m x WHERE x.host = h) FROM m", 1235, "repeat its expression"},
 		{"SELECT (SELECT MAX(m.id)) FROM m", 1235, "outer query"},
 		{"SELECT host FROM m GROUP BY host WITH ROLLUP", 1064, "UNION ALL"},
-		{"SELECT id > ANY (SELECT 1) FROM m", 1064, "MIN or MAX"},
 		{"SELECT ts + INTERVAL '1:30' HOUR_MINUTE FROM m", 1064, "each part"},
 		{"SELECT @n := 1", 1064, "ROW_NUMBER"},
 		{"SELECT id FROM m PARTITION (p0)", 1235, "use WHERE"},
-		{"SELECT 'A' IN (SELECT host COLLATE utf8mb4_general_ci FROM m)", 1235, "other side"},
 		{"SELECT 'ß' = 'ss' COLLATE utf8mb4_0900_ai_ci", 1235, "general_ci"},
-		{"SELECT RAND() AS r FROM m HAVING r > 0.5", 1235, "subquery"},
 		{"SELECT 1 FROM information_schema.columns WHERE column_key = 2", 1235, "with text"},
 		{"WITH w AS (SELECT RAND() AS r) SELECT 1 FROM w a JOIN w b USING (r)", 1235, "in a table"},
 		{"WITH RECURSIVE c AS (SELECT 1 AS n UNION SELECT n + 1 FROM c) SELECT MAX(n) FROM c", 1235, "shorter series"},
 		{"INSERT INTO m VALUES (3, 'a', STR_TO_DATE('31/12/2025', '%m/%d/%Y'))", 1292, "31/12/2025"},
-		{"SHOW TABLES WHERE 1 IN (SELECT id FROM m)", 1235, "information_schema"},
 		{"SET @a = 2.5, @b = @a * 2", 1235, "two statements"},
-		{"SET sql_mode = 'PIPES_AS_CONCAT'", 1235, "default syntax"},
-		{"SET default_week_format = 3", 1235, "WEEK"},
 	})
 	checkResults(t, db, []queryCase{
 		{"VALUES ROW(1), ROW(300)", "1\n300"},

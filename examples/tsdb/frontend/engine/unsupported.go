@@ -2,7 +2,6 @@ package engine
 
 import (
 	"fmt"
-	"regexp"
 	"strings"
 
 	"github.com/dolthub/go-mysql-server/sql"
@@ -11,8 +10,6 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/plan"
 	"github.com/dolthub/go-mysql-server/sql/transform"
 	ast "github.com/dolthub/vitess/go/vt/sqlparser"
-
-	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/expr"
 )
 
 // unsupportedErrorPrefix marks the parser's errors for unsupported statements. A text marker is
@@ -166,18 +163,7 @@ func checkCreateSupported(n *plan.CreateTable) error {
 	return nil
 }
 
-var unsupportedModePattern = regexp.MustCompile(
-	`\b(ANSI|PIPES_AS_CONCAT|NO_BACKSLASH_ESCAPES|HIGH_NOT_PRECEDENCE|NO_UNSIGNED_SUBTRACTION|TIME_TRUNCATE_FRACTIONAL)\b`)
-
-// fixedVariables has the variables that must keep their default.
-var fixedVariables = map[string]struct{ value, instead string }{
-	"default_week_format":     {"0", "pass the mode to WEEK"},
-	"div_precision_increment": {"4", "cast the dividend to DOUBLE"},
-	"lc_time_names":           {"en_US", "use ELT for other names"},
-	"timestamp":               {"0", "write the time in place of NOW()"},
-}
-
-// checkSetSupported rejects the settings that would change answers in MySQL, and not here.
+// checkSetSupported rejects other time zones than UTC.
 func checkSetSupported(ctx *sql.Context, n *plan.Set) error {
 	for _, e := range n.Exprs {
 		set, ok := e.(*expression.SetField)
@@ -185,32 +171,15 @@ func checkSetSupported(ctx *sql.Context, n *plan.Set) error {
 			continue
 		}
 		v, ok := set.LeftChild.(*expression.SystemVar)
-		if !ok {
+		if !ok || !strings.EqualFold(v.Name, "time_zone") {
 			continue
 		}
 		value, err := set.RightChild.Eval(ctx, nil)
 		if err != nil {
 			continue // the engine reports the error
 		}
-		text := strings.ToUpper(fmt.Sprint(value))
-		name := strings.ToLower(v.Name)
-		if fixed, ok := fixedVariables[name]; ok && !strings.EqualFold(text, fixed.value) {
-			return expr.Refuse(fmt.Sprint(name, " = ", value), fixed.instead)
-		}
-		switch name {
-		case "sql_mode":
-			if bits, ok := value.(uint64); ok {
-				if modes, ok := v.Type().(sql.SetType); ok {
-					text, _ = modes.BitsToString(bits) // the engine has checked the bits
-				}
-			}
-			if mode := unsupportedModePattern.FindString(text); mode != "" {
-				return expr.Refuse("the sql_mode "+mode, "write MySQL's default syntax")
-			}
-		case "time_zone":
-			if text != "UTC" && text != "+00:00" && text != "DEFAULT" {
-				return notSupported("time_zone %v is not supported: all times are UTC", value)
-			}
+		if text := strings.ToUpper(fmt.Sprint(value)); text != "UTC" && text != "+00:00" && text != "DEFAULT" {
+			return notSupported("time_zone %v is not supported: all times are UTC", value)
 		}
 	}
 	return nil

@@ -142,6 +142,21 @@ func (e *extremum) add(operands []Value) error {
 
 func (e *extremum) result(*sql.Context) (Value, error) { return e.best, nil }
 
+// endValue is FIRST or LAST, in the order in which the rows are read.
+type endValue struct {
+	isLast bool
+	value  Value
+}
+
+func (e *endValue) add(operands []Value) error {
+	if e.value == nil || e.isLast {
+		e.value = operands[0]
+	}
+	return nil
+}
+
+func (e *endValue) result(*sql.Context) (Value, error) { return e.value, nil }
+
 // variance uses Welford's algorithm.
 type variance struct {
 	of                   *Aggregate

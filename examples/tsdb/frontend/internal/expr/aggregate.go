@@ -37,6 +37,7 @@ var aggregates = byName(map[string]aggregateDefinition{
 	"sum":                      {1, 1, sumResult(0), newSum},
 	"avg":                      {1, 1, sumResult(divisionScale), newSum},
 	"min, max":                 {1, 1, valueResult, func(a *Aggregate) accumulator { return &extremum{of: a} }},
+	"first, last":              {1, 1, valueResult, func(a *Aggregate) accumulator { return &endValue{isLast: a.Name == "last"} }},
 	"bit_and, bit_or, bit_xor": {1, 1, always(uintShape), newBitFold},
 	"group_concat":             {1, math.MaxInt, concatResult, func(a *Aggregate) accumulator { return &concatenation{of: a} }},
 	"json_arrayagg":            {1, 1, always(jsonShape), newJSONCollection},

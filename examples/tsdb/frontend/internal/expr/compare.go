@@ -185,7 +185,7 @@ func (c *Call) isTrue(i int) bool {
 // isCondition reports whether e is true, false or NULL.
 func isCondition(e sql.Expression) bool {
 	switch e := e.(type) {
-	case *expression.And, *expression.Or, *expression.Not, *plan.ExistsSubquery, *InSubquery:
+	case *expression.And, *expression.Or, *expression.Not, *plan.ExistsSubquery, *InSubquery, *rowComparison:
 		return true
 	case *expression.Literal:
 		return e.Type() == types.Boolean

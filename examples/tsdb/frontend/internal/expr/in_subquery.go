@@ -1,132 +1,104 @@
 package expr
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
 	"github.com/dolthub/go-mysql-server/sql"
-	"github.com/dolthub/go-mysql-server/sql/expression"
-	"github.com/dolthub/go-mysql-server/sql/plan"
-	"github.com/dolthub/go-mysql-server/sql/types"
 )
 
-// InSubquery is "left IN (SELECT …)". left may be a tuple.
+// InSubquery is "left operator ANY (SELECT …)". IN has the operator "=", and left may be a row.
 type InSubquery struct {
-	expression.BinaryExpressionStub
-	left List
-	// compared has the shape in which each column is compared.
-	compared []shape
-	// rows is the result of the subquery. keys has the rows without NULL, and withNull the others.
-	rows, withNull [][]Value
-	keys           map[string]bool
+	rowPair
+	// rows is the result of the subquery. keys has the rows without NULL.
+	rows [][]Value
+	keys map[string]bool
+	// candidates are the rows that decide if keys doesn't: those with NULL, and the extremes.
+	candidates [][]Value
 }
 
 // NewInSubquery returns "args[0] IN args[1]".
 func NewInSubquery(args ...sql.Expression) (sql.Expression, error) {
-	in := &InSubquery{left: NewList(args[0])}
-	in.LeftChild, in.RightChild = args[0], args[1]
-	if tuple, ok := args[0].(expression.Tuple); ok {
-		in.left = NewList(tuple...)
-	}
-	columns := in.subquery().Query.Schema()
-	if len(columns) != len(in.left.shapes) {
-		return nil, sql.ErrInvalidOperandColumns.New(len(in.left.shapes), len(columns))
-	}
-	for i, c := range columns {
-		in.compared = append(in.compared, comparedAs(in.left.shapes[i], shapeOfType(c.Type)))
-	}
-	return in, nil
+	return NewAny("=", args[0], args[1])
 }
 
-func (in *InSubquery) subquery() *plan.Subquery { return in.RightChild.(*plan.Subquery) }
+// NewAny returns "left operator ANY subquery".
+func NewAny(operator string, left, subquery sql.Expression) (sql.Expression, error) {
+	p, err := newRowPair(operator, left, subquery)
+	if operator != "=" && len(p.compared) > 1 {
+		return nil, sql.ErrInvalidOperandColumns.New(1, len(p.compared))
+	}
+	return &InSubquery{rowPair: p}, err
+}
+
+// IsEquality reports whether the operator is "=".
+func (in *InSubquery) IsEquality() bool { return in.operator == "=" }
 
 // Eval implements sql.Expression.
 func (in *InSubquery) Eval(ctx *sql.Context, row sql.Row) (Value, error) {
-	if in.keys == nil || !in.subquery().CanCacheResults() {
+	if in.keys == nil || !in.right.subquery.CanCacheResults() {
 		if err := in.load(ctx, row); err != nil {
 			return nil, err
 		}
 	}
-	left, err := in.left.eval(ctx, row)
-	if err != nil {
-		return nil, err
-	}
-	left, key, err := in.convert(left, in.left.shapes)
-	if err != nil || in.keys[key] {
+	left, key, err := in.side(ctx, in.left, row)
+	if err != nil || in.operator == "=" && in.keys[key] {
 		return true, err
 	}
-	candidates := in.withNull
+	if left == nil {
+		left = make([]Value, len(in.compared))
+	}
+	candidates := in.candidates
 	if slices.Contains(left, nil) {
 		candidates = in.rows
 	}
-	if slices.ContainsFunc(candidates, func(right []Value) bool { return in.mayEqual(left, right) }) {
-		return nil, nil
+	for _, right := range candidates {
+		if result := in.holds(left, right); result != Value(false) {
+			return result, nil
+		}
 	}
 	return false, nil
 }
 
 func (in *InSubquery) load(ctx *sql.Context, row sql.Row) error {
-	results, err := in.subquery().EvalMultiple(ctx, row)
+	results, err := in.right.subquery.EvalMultiple(ctx, row)
 	if err != nil {
 		return err
 	}
-	var shapes []shape
-	for _, c := range in.subquery().Query.Schema() {
-		shapes = append(shapes, shapeOfType(c.Type))
-	}
-	in.rows, in.withNull, in.keys = nil, nil, map[string]bool{}
+	var withNull [][]Value
+	in.rows, in.candidates, in.keys = nil, nil, map[string]bool{}
 	for _, result := range results {
 		values, isTuple := result.([]Value)
 		if !isTuple {
 			values = []Value{result}
 		}
-		values, key, err := in.convert(values, shapes)
+		values, key, err := in.convert(values, in.right.shapes)
 		if err != nil {
 			return err
 		}
-		if in.rows = append(in.rows, values); slices.Contains(values, nil) {
-			in.withNull = append(in.withNull, values)
+		if slices.Contains(values, nil) {
+			withNull = append(withNull, values)
 		} else {
-			in.keys[key] = true
+			in.rows, in.keys[key] = append(in.rows, values), true
 		}
 	}
+	if in.operator != "=" && len(in.rows) > 0 {
+		order := func(a, b []Value) int { return in.compared[0].order(a[0], b[0]) }
+		in.candidates = [][]Value{slices.MinFunc(in.rows, order), slices.MaxFunc(in.rows, order)}
+	}
+	in.rows, in.candidates = append(in.rows, withNull...), append(in.candidates, withNull...)
 	return nil
 }
 
-// convert returns values as they are compared, and their key.
-func (in *InSubquery) convert(values []Value, from []shape) ([]Value, string, error) {
-	var key []byte
-	converted := make([]Value, len(values))
-	for i, to := range in.compared {
-		v, err := fromEngine(values[i], from[i])
-		if err == nil {
-			converted[i], err = convert(v, from[i], to)
-		}
-		if err != nil || converted[i] == nil && v != nil {
-			return nil, "", cmp.Or(err, notATime(v, from[i]))
-		}
-		key = to.appendKey(key, converted[i])
-	}
-	return converted, string(key), nil
-}
-
-func (in *InSubquery) mayEqual(a, b []Value) bool {
-	for i, s := range in.compared {
-		if a[i] != nil && b[i] != nil && s.order(a[i], b[i]) != 0 {
-			return false
-		}
-	}
-	return true
-}
-
-// Type implements sql.Expression.
-func (*InSubquery) Type() sql.Type { return types.Boolean }
-
 // WithChildren implements sql.Expression.
-func (*InSubquery) WithChildren(children ...sql.Expression) (sql.Expression, error) {
-	return NewInSubquery(children...)
+func (in *InSubquery) WithChildren(children ...sql.Expression) (sql.Expression, error) {
+	return NewAny(in.operator, children[0], children[1])
 }
 
 // String implements sql.Expression.
-func (in *InSubquery) String() string { return fmt.Sprintf("%s IN %s", in.LeftChild, in.RightChild) }
+func (in *InSubquery) String() string {
+	if in.operator == "=" {
+		return fmt.Sprintf("%s IN %s", in.LeftChild, in.RightChild)
+	}
+	return fmt.Sprintf("%s %s ANY %s", in.LeftChild, in.operator, in.RightChild)
+}

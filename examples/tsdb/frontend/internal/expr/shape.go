@@ -5,6 +5,7 @@ import (
 
 	"github.com/dolthub/go-mysql-server/sql"
 	"github.com/dolthub/go-mysql-server/sql/expression"
+	"github.com/dolthub/go-mysql-server/sql/plan"
 	"github.com/dolthub/go-mysql-server/sql/types"
 	"github.com/dolthub/vitess/go/sqltypes"
 	"github.com/shopspring/decimal"
@@ -94,6 +95,8 @@ func shapeOf(e sql.Expression) shape {
 	switch e := e.(type) {
 	case *Call:
 		return e.result
+	case *plan.Subquery:
+		return resultShapes(e.Query)[0]
 	case *expression.BindVar:
 		return shape{} // a prepared statement is built again with its values
 	case *expression.CollatedExpression:

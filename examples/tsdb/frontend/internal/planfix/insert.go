@@ -41,6 +41,9 @@ func forStorage(source sql.Node, insert *plan.InsertInto) (_ sql.Node, err error
 	for i, name := range insert.ColumnNames {
 		t := schema[schema.IndexOfColName(name)].Type
 		for _, row := range rows {
+			if is[*expression.Wrapper](row[i]) {
+				continue // DEFAULT, which has no type
+			}
 			if row[i], err = expr.ForStorage(row[i], t); err != nil {
 				return nil, err
 			}

@@ -17,26 +17,25 @@ import (
 // selection returns the plan of one SELECT, up to its LIMIT.
 func (r *rewriter) selection(items []sql.Expression, c *clauses, from sql.Node) sql.Node {
 	n, operands := r.node(from), each(c.Tuple, r.expr)
-	r.rejectAliasesInSubqueries(items)
-	items = each(items, r.expr)
-	where, having := operands[0], operands[1]
-	keys := each(operands[2:], func(key sql.Expression) sql.Expression { return r.asColumn(r.resolvePosition(key, items)) })
-	groupKeys := keys[:c.GroupKeys]
-	r.rejectAggregates(groupKeys...)
-	if !isTrue(where) {
+	if where := operands[0]; !isTrue(where) {
 		n = plan.NewFilter(r.condition(where), n)
 	}
+	items = each(items, r.item)
+	n = r.computeAliases(n, items, operands[1:], c.GroupKeys)
+	operands = each(operands, func(e sql.Expression) sql.Expression { return r.resolveReferences(r.resolvePosition(e, items), items) })
+	having, keys := operands[1], each(operands[2:], r.asColumn)
+	groupKeys := keys[:c.GroupKeys]
+	r.rejectAggregates(groupKeys...)
 	// results has the values of the items, and then the sort keys.
 	results := append(each(each(items, withoutAlias), r.asColumn), keys[c.GroupKeys:]...)
-	if anyHas(append([]sql.Expression{having}, groupKeys...), isVolatile) && anyHas(items, isVolatile) {
-		r.ok(expr.Refuse("a random value both in the select list and in GROUP BY or HAVING", "compute it in a subquery"))
-	}
 	if len(groupKeys) > 0 || anyHas(append([]sql.Expression{having}, results...), isGroupFunction) {
 		if len(groupKeys) == 0 {
 			results = results[:len(items)] // one row needs no order
 		}
 		s := &stage{rewriter: r, computes: isGroupFunction, keys: groupKeys}
-		results, having = each(results, s.lift), s.lift(having)
+		values := each(results[:len(items)], s.lift)
+		having, s.isSorting = s.lift(having), true
+		results = append(values, each(results[len(items):], s.lift)...)
 		n = plan.NewGroupBy(s.selected(), groupKeys, n)
 	}
 	if r.rejectAggregates(having); !isTrue(having) {
@@ -88,21 +87,6 @@ func (r *rewriter) resolvePosition(key sql.Expression, items []sql.Expression) s
 	}
 	r.ok(mysql.NewSQLError(mysql.ERBadFieldError, "42S22", "Unknown column '%s': the select list has %d", key, len(items)))
 	return key
-}
-
-func (r *rewriter) rejectAliasesInSubqueries(items []sql.Expression) {
-	var used sql.ColSet
-	anyHas(items, func(e sql.Expression) bool {
-		if s, ok := e.(*plan.Subquery); ok {
-			used = used.Union(s.Correlated())
-		}
-		return false
-	})
-	for _, item := range items {
-		if alias, ok := item.(*expression.Alias); ok && used.Contains(alias.Id()) {
-			r.ok(expr.Refuse("the alias "+alias.Name()+" in a subquery", "repeat its expression"))
-		}
-	}
 }
 
 func (r *rewriter) asColumn(e sql.Expression) sql.Expression {

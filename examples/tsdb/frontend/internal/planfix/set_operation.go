@@ -13,23 +13,35 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/expr"
 )
 
-// setOperation gives both sides of UNION, INTERSECT or EXCEPT the same types.
+// setOperation gives all operands of UNION, INTERSECT or EXCEPT the same types.
 func (r *rewriter) setOperation(n *plan.SetOp) sql.Node {
-	left, right := r.node(withoutConversion(n.Left())), r.node(withoutConversion(n.Right()))
-	schema := left.Schema().Copy()
-	for i, c := range right.Schema() {
+	schema, build := r.operand(n)
+	if n.Limit != nil {
+		return plan.NewLimit(n.Limit, build(schema))
+	}
+	return build(schema)
+}
+
+// operand returns the types that hold the values of n, and a function that builds n with the final
+// types. Each value is converted once, so 5 doesn't become '5.0' on its way to text.
+func (r *rewriter) operand(n sql.Node) (sql.Schema, func(sql.Schema) sql.Node) {
+	op, ok := n.(*plan.SetOp)
+	if !ok {
+		n = r.node(n)
+		return n.Schema().Copy(), func(final sql.Schema) sql.Node { return r.converted(n, final) }
+	}
+	schema, left := r.operand(withoutConversion(op.Left()))
+	other, right := r.operand(withoutConversion(op.Right()))
+	for i, c := range other {
 		schema[i].Type = expr.Unify(schema[i].Type, c.Type)
 	}
-	first := r.converted(left, schema)
-	var ids sql.ColSet
-	for _, e := range first.Projections {
-		ids.Add(e.(sql.IdExpression).Id())
+	return schema, func(final sql.Schema) sql.Node {
+		first, ids := left(final), sql.ColSet{}
+		for _, e := range selectList(first) {
+			ids.Add(e.(sql.IdExpression).Id())
+		}
+		return plan.NewSetOp(op.SetOpType, first, right(final), op.Distinct, nil, nil, nil).WithId(op.Id()).WithColumns(ids)
 	}
-	var all sql.Node = plan.NewSetOp(n.SetOpType, first, r.converted(right, schema), n.Distinct, nil, nil, nil).WithId(n.Id()).WithColumns(ids)
-	if n.Limit != nil {
-		all = plan.NewLimit(n.Limit, all)
-	}
-	return all
 }
 
 // recursion gives a recursive common table expression the types of its first SELECT.

@@ -18,6 +18,8 @@ type stage struct {
 	computes func(sql.Expression) bool
 	keys     []sql.Expression
 	outputs  []sql.Expression
+	// isSorting is true while the sort keys of a GROUP BY are lifted.
+	isSorting bool
 }
 
 // lift moves the parts of e that need the input of the stage to its outputs.
@@ -39,6 +41,14 @@ func (s *stage) lift(e sql.Expression) sql.Expression {
 			}
 		})
 		return e
+	case s.isSorting && !anyHas(parts, staysAbove) && anyHas(parts, s.isInput) && s.find(e) == nil:
+		// As in MariaDB, any row of a group may give the sort key. Datanodes can compute MIN of a
+		// column, so an expression of one column takes that.
+		if is[*expression.GetField](e) || usedColumns(parts).Len() > 1 {
+			if least, err := (expr.Spec{Name: "min", Arguments: 1}).New(e); s.ok(err) {
+				return s.share(least)
+			}
+		}
 	case !anyHas(parts, staysAbove):
 		if anyHas(parts, s.isInput) {
 			return s.share(e)
@@ -65,12 +75,20 @@ func (s *stage) isInput(e sql.Expression) bool {
 
 // share is like add, but reuses an equal output.
 func (s *stage) share(e sql.Expression) sql.Expression {
+	if reference := s.find(e); reference != nil {
+		return reference
+	}
+	return s.add(e)
+}
+
+// find returns a reference to the output that equals e, or nil.
+func (s *stage) find(e sql.Expression) sql.Expression {
 	for _, output := range s.outputs {
 		if expr.Same(withoutAlias(output), e) {
 			return referenceTo(output)
 		}
 	}
-	return s.add(e)
+	return nil
 }
 
 // add makes e an output, and returns a reference to it.

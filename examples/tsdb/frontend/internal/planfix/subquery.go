@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/dolthub/go-mysql-server/sql"
-	"github.com/dolthub/go-mysql-server/sql/expression"
 	"github.com/dolthub/go-mysql-server/sql/plan"
 	"github.com/dolthub/vitess/go/mysql"
 
@@ -56,9 +55,6 @@ func (r *rewriter) noteTypes(ids sql.ColSet, schema sql.Schema) {
 func (r *rewriter) subquery(s *plan.Subquery) *plan.Subquery {
 	before := r.volatiles
 	s = s.WithQuery(r.nested(s.Query, s.Correlated()))
-	if r.err == nil && slices.ContainsFunc(each(selectList(s.Query), withoutAlias), is[*expression.CollatedExpression]) {
-		r.ok(expr.Refuse("COLLATE on the result of a subquery", "put it on the other side of the comparison"))
-	}
 	if r.volatiles > before {
 		return s.WithVolatile()
 	}

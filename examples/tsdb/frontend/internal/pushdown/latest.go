@@ -77,8 +77,8 @@ func (p planner) pushLatestSubquery(n *plan.Filter) (sql.Node, error) {
 
 // asSubqueryMatch returns the sides of "left = (SELECT …)" or "left IN (SELECT …)", or nil.
 func asSubqueryMatch(e sql.Expression) (left sql.Expression, subquery *plan.Subquery) {
-	_, isIn := e.(*expr.InSubquery)
-	if name, _ := asCall(e); isIn || name == "=" {
+	in, isAny := e.(*expr.InSubquery)
+	if name, _ := asCall(e); isAny && in.IsEquality() || name == "=" {
 		for i, side := range slices.Backward(e.Children()) {
 			if subquery, ok := side.(*plan.Subquery); ok {
 				return e.Children()[1-i], subquery

@@ -36,8 +36,8 @@ func byRange(column, first, second string) string {
 		"PARTITION c VALUES LESS THAN (MAXVALUE))", column, first, second)
 }
 
-// Setup returns the statements that create and fill the tables. The reference has no partitions,
-// so that its answers don't depend on its own pruning.
+// Setup returns the statements that create and fill the tables. The reference has the series
+// without partitions, so that its answers don't depend on its own pruning.
 func Setup(partitioned bool) []string {
 	g := newGenerator(0)
 	rows := make([]string, 100)
@@ -47,6 +47,7 @@ func Setup(partitioned bool) []string {
 			"<NULL|-7|-1|0|1|2|5|12>, <NULL|0|7|4294967296|9007199254740993>, <NULL|TRUE|FALSE>)", id))
 	}
 	statements := []string{createEdge, fillEdge, strings.Replace(createEdge, "edge (", "written (tu TINYINT UNSIGNED, mi MEDIUMINT, iu INT UNSIGNED, ", 1)}
+	statements = append(statements, "CREATE TABLE halves (id INT PRIMARY KEY) "+byRange("id", "2", "3"), "INSERT INTO halves VALUES (1), (2)")
 	for _, t := range seriesTables {
 		if !partitioned {
 			t.key, t.partitions = "id", ""

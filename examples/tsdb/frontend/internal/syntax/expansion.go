@@ -73,6 +73,11 @@ func (x *expansion) sizeOf(n ast.SQLNode, with ast.With) (bytes int64, descend b
 		if n != nil {
 			return bytesPerExpression + int64(len(n.Val)), false
 		}
+	case ast.InjectedExpr:
+		if i, ok := n.Expression.(*injection); ok && len(n.Children) < len(i.operands) { // a reference to a selected item
+			return x.reserve(i.operands, with), false
+		}
+		return bytesPerExpression, true
 	case ast.Expr:
 		return bytesPerExpression, true
 	case *ast.StarExpr:

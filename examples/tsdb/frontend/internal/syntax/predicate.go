@@ -1,6 +1,7 @@
 package syntax
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/dolthub/go-mysql-server/sql"
@@ -33,6 +34,9 @@ func (t translator) predicate(e ast.Expr) ast.Expr {
 	case *ast.RangeCond:
 		return t.compare(e.Operator, e.Left, e.From, e.To)
 	case *ast.ComparisonExpr:
+		if quantified := t.quantified(e); quantified != nil {
+			return quantified
+		}
 		if e.Escape != nil {
 			return t.compare(e.Operator, e.Left, e.Right, e.Escape)
 		}
@@ -41,12 +45,37 @@ func (t translator) predicate(e ast.Expr) ast.Expr {
 	return nil
 }
 
+// opposites has the negation of each comparison.
+var opposites = map[string]string{"=": "!=", "!=": "=", "<": ">=", ">=": "<", ">": "<=", "<=": ">"}
+
+// quantified translates a comparison with ANY, SOME or ALL, as MakeParsable writes it. It returns
+// nil for other comparisons.
+func (t translator) quantified(e *ast.ComparisonExpr) ast.Expr {
+	right, ok := e.Right.(*ast.BinaryExpr)
+	if !ok || !is[*ast.ColName](right.Left) || !is[*ast.Subquery](right.Right) || opposites[e.Operator] == "" {
+		return nil
+	}
+	switch right.Left.(*ast.ColName).Name.Lowered() {
+	case "any ", "some ":
+		return t.pair("any", expr.NewAny, e.Operator, e.Left, right.Right)
+	case "all ":
+		return not(t.pair("any", expr.NewAny, opposites[e.Operator], e.Left, right.Right))
+	}
+	return nil
+}
+
+type pairBuilder func(operator string, left, right sql.Expression) (sql.Expression, error)
+
+func (t translator) pair(label string, build pairBuilder, operator string, sides ...ast.Expr) ast.Expr {
+	return inject(label+operator, func(args ...sql.Expression) (sql.Expression, error) { return build(operator, args[0], args[1]) }, t.exprs(sides...)...)
+}
+
 func (t translator) compare(operator string, args ...ast.Expr) ast.Expr {
 	if positive := strings.TrimPrefix(strings.Replace(operator, "not ", "", 1), "!"); positive != operator {
 		return not(t.compare(positive, args...))
 	}
 	row, isRow := withoutParentheses(args[0]).(ast.ValTuple)
-	list, isList := args[len(args)-1].(ast.ValTuple)
+	list, isList := withoutParentheses(args[len(args)-1]).(ast.ValTuple)
 	switch {
 	case operator == ast.IsNullStr:
 		operator = "isnull"
@@ -60,6 +89,8 @@ func (t translator) compare(operator string, args ...ast.Expr) ast.Expr {
 		return &ast.AndExpr{Left: t.compare(">=", row, args[1]), Right: t.compare("<=", row, args[2])}
 	case isRow && isList && len(args) == 2 && len(row) == len(list):
 		return t.compareRows(operator, row, list)
+	case opposites[operator] != "" || operator == ast.NullSafeEqualStr:
+		return t.pair("", expr.NewComparison, operator, args...)
 	}
 	return t.call(operator, args...)
 }
@@ -70,19 +101,21 @@ func (t translator) in(left, right ast.Expr) ast.Expr {
 		return inject("in", expr.NewInSubquery, t.exprs(left, right)...)
 	}
 	columns, isRow := withoutParentheses(left).(ast.ValTuple)
-	if !isRow {
+	if !isRow && !slices.ContainsFunc(list, is[ast.ValTuple]) && (!is[*ast.Subquery](left) || !is[*ast.Subquery](list[0])) {
 		return t.call("in", append(ast.Exprs{left}, list...)...)
 	}
-	// A list for the first column rules out most rows, also on the datanodes.
-	alternatives, firsts := ast.Exprs{}, ast.Exprs{columns[0]}
+	alternatives, firsts := ast.Exprs{}, ast.ValTuple{}
 	for _, e := range list {
-		row, _ := e.(ast.ValTuple)
-		if len(row) != len(columns) {
-			return failing(sql.ErrInvalidOperandColumns.New(len(columns), max(1, len(row))))
+		alternatives = append(alternatives, &ast.ComparisonExpr{Left: left, Operator: "=", Right: e})
+		if row, ok := e.(ast.ValTuple); ok && isRow {
+			firsts = append(firsts, row[0])
 		}
-		alternatives, firsts = append(alternatives, &ast.ComparisonExpr{Left: left, Operator: "=", Right: row}), append(firsts, row[0])
 	}
-	return &ast.AndExpr{Left: t.call("in", firsts...), Right: t.anyOf(alternatives)}
+	if len(firsts) < len(list) {
+		return t.anyOf(alternatives)
+	}
+	// A list for the first column rules out most rows, also on the datanodes.
+	return &ast.AndExpr{Left: t.in(columns[0], firsts), Right: t.anyOf(alternatives)}
 }
 
 // maxRowColumns bounds the depth of a comparison of rows. A table of MySQL has no more columns.

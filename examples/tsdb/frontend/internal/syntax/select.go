@@ -62,7 +62,7 @@ func nameOf(item *ast.AliasedExpr) ast.ColIdent {
 	if column, ok := item.Expr.(*ast.ColName); ok && item.As.IsEmpty() {
 		return column.Name
 	}
-	return ast.NewColIdent(cmp.Or(item.As.String(), item.InputExpression, ast.String(item.Expr)))
+	return ast.NewColIdent(cmp.Or(item.As.String(), asWritten(item.InputExpression), ast.String(item.Expr)))
 }
 
 // selectNames resolves the names in GROUP BY, HAVING and ORDER BY. Its select list is translated.
@@ -84,7 +84,7 @@ func (n selectNames) key(e ast.Expr, rule aliasRule) ast.Expr {
 	case *ast.ColName:
 		return n.using(rule).expr(e)
 	case *ast.SQLVal:
-		if e.Type == ast.IntVal || e.Type == ast.ValArg {
+		if e.Type == ast.IntVal && size(e) >= 0 || e.Type == ast.ValArg {
 			return inject("position", planfix.NewPosition, e)
 		}
 	}
@@ -93,6 +93,7 @@ func (n selectNames) key(e ast.Expr, rule aliasRule) ast.Expr {
 
 // selected returns the item with the given name, or nil.
 func (n selectNames) selected(name *ast.ColName) (found ast.Expr) {
+	var alias string
 	for _, item := range n.SelectExprs {
 		item, ok := item.(*ast.AliasedExpr)
 		if !ok || !item.As.Equal(name.Name) && (!item.As.IsEmpty() || !isNamed(item.Expr, name)) {
@@ -101,9 +102,27 @@ func (n selectNames) selected(name *ast.ColName) (found ast.Expr) {
 		if found != nil && !isSame(found, item.Expr) {
 			return failing(fmt.Errorf("ambiguous column name %q", name.Name.String()))
 		}
-		found = item.Expr
+		if found, alias = item.Expr, item.As.String(); !is[*ast.ColName](found) {
+			break // as in MySQL, only columns can be ambiguous
+		}
 	}
-	return found
+	if found == nil || !needsReference(found) {
+		return found
+	}
+	build := func(...sql.Expression) (sql.Expression, error) { return planfix.NewItemReference(alias), nil }
+	return ast.InjectedExpr{Expression: &injection{"item", build, ast.Exprs{found}}} // without children, which the engine would build
+}
+
+// needsReference reports whether a copy of a selected expression could mean something else. That is
+// so if the expression is random, or has a subquery, which may read an alias.
+func needsReference(e ast.Expr) (needs bool) {
+	_ = ast.Walk(func(node ast.SQLNode) (bool, error) { // the visitor never fails
+		_, isSubquery := node.(*ast.Subquery)
+		f, isCall := node.(*ast.FuncExpr)
+		needs = needs || isSubquery || isCall && expr.IsVolatile(f.Name.Lowered())
+		return !needs, nil
+	}, e)
+	return needs
 }
 
 func isSame(a, b ast.Expr) bool {

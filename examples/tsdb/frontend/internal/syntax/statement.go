@@ -71,9 +71,7 @@ func (t translator) statement(stmt ast.Statement) ast.Statement {
 	case *ast.Show:
 		for _, f := range []*ast.ShowFilter{s.Filter, cmp.Or(s.ShowTablesOpt, &ast.ShowTablesOpt{}).Filter} {
 			if f != nil && f.Filter != nil {
-				if f.Filter = t.condition(f.Filter); len(t.subqueries) > 0 {
-					f.Filter = failing(expr.Refuse("a subquery in SHOW", "select from information_schema"))
-				}
+				f.Filter = t.condition(f.Filter)
 			}
 		}
 	}

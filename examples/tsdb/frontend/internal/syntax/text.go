@@ -31,3 +31,33 @@ func KeepLiterals(text string) string {
 		return token
 	})
 }
+
+var (
+	// unparsedPattern matches the quantifier of a comparison, or a name that is not ASCII.
+	unparsedPattern = regexp.MustCompile(`(?i)[<=>]\s*(any|some|all)\s*\(|(?-i)((?:[\w$]*[\x{80}-\x{FFFC}])+[\w$]*)`)
+	// insertedPattern matches what MakeParsable writes for them.
+	insertedPattern = regexp.MustCompile("/\\*\\*/`([^` ]+)(?: `\\^|`)")
+)
+
+// MakeParsable rewrites syntax of MySQL that the parser rejects. A second call changes nothing.
+//
+//	höhe              /**/`höhe`
+//	> ALL (SELECT …)  > /**/`ALL `^ (SELECT …)
+func MakeParsable(text string) string {
+	var out strings.Builder
+	at := 0
+	for _, m := range unparsedPattern.FindAllStringSubmatchIndex(maskTokens(text), -1) {
+		from, to, closing := m[4], m[5], "`"
+		if from < 0 {
+			from, to, closing = m[2], m[3], " `^"
+		} else if strings.HasSuffix(text[:from], "@") {
+			continue // the parser has no such variables, not even in quotes
+		}
+		out.WriteString(text[at:from] + "/**/`" + text[from:to] + closing)
+		at = to
+	}
+	return out.String() + text[at:]
+}
+
+// asWritten undoes MakeParsable, for the name of a result column.
+func asWritten(text string) string { return insertedPattern.ReplaceAllString(text, "$1") }

@@ -1,0 +1,65 @@
+package engine
+
+import (
+	"database/sql"
+	"slices"
+	"testing"
+)
+
+func serveSeries(t *testing.T) *sql.DB {
+	db := serve(t, newMemoryStore())
+	db.SetMaxOpenConns(1)
+	exec(t, db, "CREATE TABLE m (id INT PRIMARY KEY, host VARCHAR(9), ts DATETIME, v INT)")
+	exec(t, db, "INSERT INTO m VALUES (1, 'a', '2026-01-01 08:00', DEFAULT), (2, 'a', '2026-01-01 09:00', 7), (3, 'b', '2026-01-02', 3)")
+	return db
+}
+
+// TestClauses checks SQL that the random queries lack, mostly because MariaDB is no reference for it.
+func TestClauses(t *testing.T) {
+	checkResults(t, serveSeries(t), []queryCase{
+		{"SELECT FIRST(v), LAST(v), FIRST(id), LAST(host) FROM m", "7|3|1|b"},
+		{"SELECT host, FIRST(id), LAST(id) FROM (SELECT * FROM m ORDER BY ts DESC) s GROUP BY host ORDER BY 1", "a|2|1\nb|3|3"},
+		{"SELECT COUNT(DISTINCT x) FROM (VALUES ROW(5), ROW(5.0), ROW('6'), ROW(6)) r (x)", "3"},
+		{"SELECT 5 UNION SELECT 5.0 UNION SELECT 'x'", "5\n5.0\nx"},
+		{"SELECT id AS a, (SELECT a + 1) AS b, (SELECT a * b) AS c FROM m HAVING c > 2 ORDER BY -c", "3|4|12\n2|3|6"},
+		{"SELECT SUM(r = s) FROM (SELECT RAND() AS r, (SELECT r) AS s FROM m) x", "3"},
+		{"SELECT COUNT(*) FROM (SELECT RAND() AS r FROM m a, m b, m c HAVING r > 0.5) x WHERE r <= 0.5", "0"},
+		{"SELECT COUNT(*) - COUNT(DISTINCT r) FROM (SELECT FLOOR(RAND() * 20) AS r FROM m a, m b, m c GROUP BY 1) x", "0"},
+		{"SELECT 'A' IN (SELECT host COLLATE utf8mb4_general_ci FROM m)", "1"},
+		{"SELECT id FROM m WHERE host = (SELECT UPPER(host) COLLATE utf8mb4_general_ci FROM m ORDER BY -id LIMIT 1)", "3"},
+		{"SELECT id FROM m WHERE host IN (SELECT 'B' COLLATE utf8mb4_general_ci)", "3"},
+		{"SHOW TABLES WHERE 1 IN (SELECT id FROM m)", "m"},
+		{"SHOW TABLES WHERE 4 IN (SELECT id FROM m)", ""},
+		{"SHOW VARIABLES WHERE Variable_name = (SELECT 'time_zone')", "time_zone|+00:00"},
+	})
+}
+
+func TestNamesThatAreNotASCII(t *testing.T) {
+	db := serve(t, newMemoryStore())
+	db.SetMaxOpenConns(1)
+	exec(t, db, "CREATE TABLE m (höhe INT PRIMARY KEY, 温度 TEXT) PARTITION BY HASH (höhe) PARTITIONS 2")
+	exec(t, db, "INSERT INTO m (höhe, 温度) VALUES (1, 'é = ALL (') -- ü'")
+	checkResults(t, db, []queryCase{{"SELECT ä.HÖHE + 2 AS é1, ä.* FROM m ä ORDER BY é1", "3|1|é = ALL ("}})
+	rows, err := db.Query("SELECT höhe, höhe + 1, MAX(m.höhe), MIN(`höhe`), 1 >= ALL (SELECT höhe) FROM m WHERE höhe = ? GROUP BY 1", 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = rows.Close() }()
+	want := []string{"höhe", "höhe + 1", "MAX(m.höhe)", "MIN(`höhe`)", "1 >= ALL (SELECT höhe)"}
+	if got, err := rows.Columns(); err != nil || !slices.Equal(got, want) || !rows.Next() {
+		t.Errorf("got the columns %q and the errors %v and %v, want a row of %q", got, err, rows.Err(), want)
+	}
+}
+
+func TestIgnoredSettingsRefuseOnlyWhatTheyChange(t *testing.T) {
+	db := serveSeries(t)
+	for setting, changed := range map[string]string{
+		"default_week_format = 3": "WEEK(ts)", "div_precision_increment = 9": "v / 3", "lc_time_names = 'de_DE'": "DAYNAME(ts)",
+		"timestamp = 1767225600": "NOW()", "sql_mode = 'ANSI'": "host || 'x'", "sql_mode = 'NO_BACKSLASH_ESCAPES'": `'\n'`,
+		"sql_mode = 'HIGH_NOT_PRECEDENCE'": "NOT v = 3", "sql_mode = 'TIME_TRUNCATE_FRACTIONAL'": "CAST(ts AS TIME)",
+	} {
+		exec(t, db, "SET "+setting)
+		checkRefusals(t, db, []failure{{"SELECT " + changed + " FROM m", 1235, "this statement with"}})
+		checkResults(t, db, []queryCase{{"SELECT WEEK(ts, 3) FROM m WHERE v IS NOT NULL", "1\n1"}})
+	}
+}
