@@ -106,7 +106,7 @@ var safetyChecks = slices.Concat([]safetyCheck{
 	{
 		name:   "a target in tsdb inherits the write ids",
 		module: "examples/tsdb", file: "store/fill_step.go", pkg: "./store", test: "TestInheritedWriteIDs",
-		original: `if row.values == nil {`, mutated: "if true {",
+		original: `if row.deleted {`, mutated: "if true {",
 	},
 	{
 		name:   "a write with a known earlier id is a duplicate",

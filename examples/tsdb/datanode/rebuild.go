@@ -53,11 +53,32 @@ func (f *sender) rebuildFromSnapshot(ctx context.Context, cause error) error {
 	}
 	r := f.region.replica
 	s.logger.Info("replica is rebuilt from a copy", "region_id", r.Region(), "replica_id", f.Route.GetReplicaId(), "target_node_id", peer.GetId(), "reason", cause)
-	if err := r.ReadSnapshot(ctx, func(file io.Reader) error { return f.sendSnapshotFile(ctx, peer, file) }); err != nil {
+	if err := f.readSnapshot(ctx, func(file io.Reader) error { return f.sendSnapshotFile(ctx, peer, file) }); err != nil {
 		return fmt.Errorf("copy: %w", err)
 	}
 	s.logger.Info("replica was rebuilt", "region_id", r.Region(), "replica_id", f.Route.GetReplicaId(), "target_node_id", peer.GetId())
 	return nil
+}
+
+// readSnapshot calls read with a copy of the replica, in a format that the follower knows.
+func (f *sender) readSnapshot(ctx context.Context, read func(io.Reader) error) error {
+	r := f.region.replica
+	if !r.IsChunked() {
+		return r.ReadSnapshot(ctx, read)
+	}
+	c, err := f.region.service.peerClient(f.Peer)
+	if err != nil {
+		return err
+	}
+	asking, cancel := context.WithTimeout(ctx, sendTimeout)
+	defer cancel()
+	switch follower, err := c.Status(asking, &tsdbpb.StatusRequest{WithoutReplicas: true}); {
+	case err != nil:
+		return err
+	case follower.GetReadsChunkedFiles():
+		return r.ReadSnapshot(ctx, read)
+	}
+	return r.ReadUnchunkedSnapshot(ctx, read)
 }
 
 // retainLog keeps the log from seq on, so that the follower can catch up after a full copy. 0 ends

@@ -77,10 +77,13 @@ func (s *Service) refreshSizesLoop() {
 }
 
 // Status describes the node and its replicas, including damaged replicas.
-func (s *Service) Status(_ context.Context, _ *tsdbpb.StatusRequest) (*tsdbpb.StatusResponse, error) {
+func (s *Service) Status(_ context.Context, request *tsdbpb.StatusRequest) (*tsdbpb.StatusResponse, error) {
 	out := &tsdbpb.StatusResponse{
 		NodeId: uint64(s.node), Incarnation: s.registration.Incarnation(),
-		StorageUuid: s.store.StorageUUID(), Version: Version,
+		StorageUuid: s.store.StorageUUID(), Version: Version, ReadsChunkedFiles: true,
+	}
+	if request.GetWithoutReplicas() {
+		return out, nil
 	}
 	for _, r := range s.store.Replicas() {
 		state := r.State()

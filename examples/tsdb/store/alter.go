@@ -28,7 +28,7 @@ func (r *Replica) SetTable(ctx context.Context, to *metasrvpb.Table) error {
 		}
 		d := old.storedDefinition()
 		d.Table = to
-		t, err := newTable(d)
+		t, err := newTable(d, old.chunked)
 		if err != nil {
 			return err
 		}
@@ -54,7 +54,7 @@ func (t *table) save(ctx context.Context, tx *sql.Tx) error {
 		if err := execAll(ctx, tx, t.createSQL(g)...); err != nil {
 			return err
 		}
-		if t.schema.GetVersion() == 0 {
+		if t.schema.GetVersion() == 0 || t.chunked {
 			continue
 		}
 		for _, name := range []string{g.data, g.undo} {

@@ -21,12 +21,22 @@ type capturedTable struct {
 	name string
 	// key identifies a row, and columns are copied.
 	key, columns []string
+	// chunked is true if some columns are in the table "chunks".
+	chunked bool
 }
 
 func writeIDTable() capturedTable { return capturedTable{name: "writes", key: []string{"write_id"}} }
 
 func (t *table) captured(g segment) capturedTable {
-	return capturedTable{name: g.data, key: t.key(g), columns: t.names}
+	return capturedTable{name: g.data, key: t.key(g), chunked: t.chunked}
+}
+
+// joinChunk returns the join that adds the columns of the chunk with the given id, if t needs it.
+func (t capturedTable) joinChunk(id string) string {
+	if !t.chunked {
+		return ""
+	}
+	return " CROSS JOIN chunks ON id = " + id
 }
 
 // joinColumns formats each name with its index, and joins the results.
@@ -114,8 +124,9 @@ type tableCursor struct {
 
 // capturedRow is a row of a capturedTable, as SQLite's values. Its slices are reused.
 type capturedRow struct {
-	// values is nil if the row has been deleted.
 	key, values []any
+	// deleted is true if the row is gone. Only the values from its chunk are set then.
+	deleted bool
 	// changed is true if the copy may have an earlier version of the row.
 	changed bool
 }
@@ -138,7 +149,7 @@ func (t capturedTable) copyTo(ctx context.Context, tx *sql.Tx, c *tableCursor, l
 }
 
 func (t capturedTable) scan(ctx context.Context, tx *sql.Tx, c *tableCursor, limit int, yield func(capturedRow) error) error {
-	statement := "SELECT " + commaList(slices.Concat(t.key, t.columns)) + " FROM " + t.name
+	statement := "SELECT " + commaList(slices.Concat(t.key, t.columns)) + " FROM " + t.name + t.joinChunk(chunkColumn)
 	if n := len(c.Key); n > 0 {
 		statement += " WHERE (" + commaList(t.key) + ") > (?" + strings.Repeat(", ?", n-1) + ")"
 	}
@@ -152,15 +163,13 @@ func (t capturedTable) scan(ctx context.Context, tx *sql.Tx, c *tableCursor, lim
 }
 
 func (t capturedTable) copyChanges(ctx context.Context, tx *sql.Tx, c *tableCursor, through int64, yield func(capturedRow) error) error {
-	statement := fmt.Sprintf("SELECT c.*, %[1]s FROM (SELECT DISTINCT %[2]s FROM %[3]s_changes WHERE n > ? AND n <= ?) AS c LEFT JOIN %[3]s AS t ON %[4]s",
-		joinColumns(slices.Concat(t.key[:1], t.columns), "t.%[1]s", ", "), joinColumns(t.key, "k%[2]d", ", "), t.name, joinColumns(t.key, "t.%s = c.k%d", " AND "))
+	// The order matters, because a deleted row may come back in another chunk.
+	keys := fmt.Sprintf("SELECT %[1]s FROM %[2]s_changes WHERE n > ? AND n <= ? GROUP BY %[1]s ORDER BY max(n) LIMIT -1", joinColumns(t.key, "k%[2]d", ", "), t.name)
+	statement := fmt.Sprintf("SELECT c.*, %s FROM (%s) AS c%s LEFT JOIN %s AS t ON %s",
+		commaList(append([]string{"t." + t.key[0]}, t.columns...)), keys, t.joinChunk("k0"), t.name, joinColumns(t.key, "t.%s = c.k%d", " AND "))
 	err := forEachRow(ctx, tx, statement, []any{c.Change, through}, func(values []any) error {
 		n := len(t.key)
-		row := capturedRow{key: values[:n], changed: true}
-		if values[n] != nil {
-			row.values = values[n+1:]
-		}
-		return yield(row)
+		return yield(capturedRow{key: values[:n], values: values[n+1:], deleted: values[n] == nil, changed: true})
 	})
 	c.Change = through
 	return err

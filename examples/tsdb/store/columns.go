@@ -33,7 +33,7 @@ func (t *table) mapColumns() error {
 	}
 	for position, c := range t.base.GetColumns() {
 		name := baseColumnName(position)
-		if batch.IsRequiredColumn(t.base, c) {
+		if !t.chunked && batch.IsRequiredColumn(t.base, c) {
 			t.fillers[name] = zeroValues[sqlTypes[c.GetType()]]
 		}
 		if i, ok := t.indexOfLogged(c); ok {
@@ -55,6 +55,9 @@ func (t *table) mapKey() error {
 		t.addedKey = append(t.addedKey, i)
 		extends = extends && n > 0 && strings.HasPrefix(t.names[i], addedColumnPrefix) &&
 			t.schema.GetColumns()[i].GetType() == metasrvpb.DataType_DATA_TYPE_STRING
+	}
+	if t.chunked && t.schema.GetTimeIndex() != t.base.GetTimeIndex() {
+		return metasrv.InvalidArgument("schema", "the stored time index %q can't become %q", t.base.GetTimeIndex(), t.schema.GetTimeIndex())
 	}
 	if !extends {
 		return metasrv.InvalidArgument("schema", "the stored primary key %q can't become %q", base, key)
@@ -114,10 +117,16 @@ func (r *Replica) BindColumns(route *tsdbpb.Route, rows *tsdbpb.RowBatch) error 
 	case rows.GetMerge() && t.format() == fileFormat: // a follower of an earlier release would replace
 		return metasrv.InvalidArgument("rows.merge", "needs a schema with a version")
 	}
+	t.withColumnIDs(rows)
+	return nil
+}
+
+// withColumnIDs sets the ids of the columns of rows, whose names must be current.
+func (t *table) withColumnIDs(rows *tsdbpb.RowBatch) *tsdbpb.RowBatch {
 	for _, c := range rows.GetColumns() {
 		c.Id = t.schema.GetColumns()[t.index[c.GetName()]].GetId()
 	}
-	return nil
+	return rows
 }
 
 // CheckRecord returns INVALID_ARGUMENT unless the replica can store the rows of a log record. The

@@ -2,6 +2,7 @@ package store
 
 import (
 	"errors"
+	"strings"
 
 	"modernc.org/sqlite"
 	sqlitelib "modernc.org/sqlite/lib"
@@ -48,5 +49,6 @@ func isCorruptionError(err error) bool {
 		return false
 	}
 	primary := e.Code() & 0xff
-	return primary == sqlitelib.SQLITE_CORRUPT || primary == sqlitelib.SQLITE_NOTADB
+	return primary == sqlitelib.SQLITE_CORRUPT || primary == sqlitelib.SQLITE_NOTADB ||
+		strings.Contains(e.Error(), invalidPackedMessage) // SQLite keeps only the text of a function's error
 }

@@ -54,8 +54,12 @@ func (r *Replica) NextExpiry(ctx context.Context, now time.Time) (rows *tsdbpb.R
 			return err
 		}
 		var last sql.NullInt64
-		err = f.reader.QueryRowContext(ctx, fmt.Sprintf("SELECT max(t) FROM (SELECT %s AS t FROM %s WHERE t < ? ORDER BY t LIMIT ?)",
-			t.timeColumn(), t.source()), cutoff, limit).Scan(&last)
+		var count uint32
+		err = f.reader.QueryRowContext(ctx, fmt.Sprintf("SELECT max(t), count(*) FROM (SELECT %s AS t FROM %s WHERE t < ? ORDER BY t LIMIT ?)",
+			t.timeColumn(), t.source()), cutoff, len(t.segments())*int(limit)+1).Scan(&last, &count)
+		if count <= uint32(len(t.segments()))*limit {
+			limit = 0 // the last step also deletes the rows that earlier steps left in other replicas
+		}
 		if last.Valid {
 			rows = &tsdbpb.RowBatch{ExpireBefore: proto.Int64(last.Int64 + 1), ExpireLimit: limit}
 		}
@@ -79,8 +83,8 @@ func (r *Replica) rowsPerStep(ctx context.Context, f *sqliteFile) (uint32, error
 	return uint32(max(1, min(rowsPerExpiry, r.stepBytes()/(2*pageBytes+2*rowBytes)))), err
 }
 
-// expiredRows returns the clauses FROM and WHERE for the rows of g that step deletes. The order
-// makes all replicas choose the same rows. condition restricts them further.
+// expiredRows returns the clauses FROM and WHERE for the rows of g that step deletes. condition
+// restricts them further. The choice among rows of one time depends on the layout of the file.
 func (t *table) expiredRows(g segment, step *tsdbpb.RowBatch, condition string) string {
 	all := fmt.Sprintf("FROM %s WHERE %s < %d AND %s", g.data, t.timeColumn(), step.GetExpireBefore(), condition)
 	if step.GetExpireLimit() == 0 {
@@ -91,7 +95,8 @@ func (t *table) expiredRows(g segment, step *tsdbpb.RowBatch, condition string) 
 }
 
 // expireRows applies a record with expire_before. If undoable is set, it saves the deleted rows.
-func (t *table) expireRows(ctx context.Context, tx *sql.Tx, s *State, record *tsdbpb.LogRecord, undoable bool) error {
+func (r *Replica) expireRows(ctx context.Context, tx *sql.Tx, s *State, record *tsdbpb.LogRecord, undoable bool) error {
+	t := r.table.Load()
 	for _, g := range t.segments() {
 		expired := t.expiredRows(g, record.GetRows(), "true")
 		if undoable {
@@ -106,13 +111,16 @@ func (t *table) expireRows(ctx context.Context, tx *sql.Tx, s *State, record *ts
 		}
 		s.Rows -= min(s.Rows, n)
 	}
-	return nil
+	return r.deleteEmptyChunks(ctx, tx)
 }
 
 // FreeExpiredSpace deletes log records whose rows have all expired, and shrinks the file. A file
 // that an earlier release created can't shrink, and reuses its free pages.
 func (r *Replica) FreeExpiredSpace(ctx context.Context, now time.Time) error {
 	if err := r.trimExpiredLog(ctx, now); err != nil {
+		return err
+	}
+	if err := r.freeEmptyChunks(ctx); err != nil {
 		return err
 	}
 	for shrunk := false; ; shrunk = true {

@@ -35,7 +35,7 @@ func (r *Replica) ExpireLocally(ctx context.Context, now time.Time) (deleted boo
 			}
 			s.Rows, deleted = s.Rows-min(s.Rows, n), deleted || n > 0
 		}
-		return nil
+		return r.deleteEmptyChunks(ctx, tx)
 	})
 	return deleted && err == nil, err
 }

@@ -2,6 +2,9 @@ package store
 
 import (
 	"context"
+	"errors"
+
+	"modernc.org/sqlite"
 
 	"github.com/metasrv/metasrv/router/partition"
 )
@@ -42,4 +45,19 @@ func (r *Replica) OccupySlots() (free func()) {
 // FillStep runs one step of Fill with a limit of rows, and reports whether it was the last.
 func (r *Replica) FillStep(ctx context.Context, sources []*Replica, keys *partition.Keys, rows int) (bool, error) {
 	return fill{target: r, sources: sources, keys: keys, stepRows: rows}.step(ctx)
+}
+
+// TakePagesRead returns how often queries have fetched a page since the last call.
+func (r *Replica) TakePagesRead(ctx context.Context) (pages int, err error) {
+	conn, err := r.file.reader.Conn(ctx)
+	if err != nil {
+		return 0, err
+	}
+	err = conn.Raw(func(c any) error {
+		hits, _, err := c.(sqlite.DBStatus).Status(sqlite.DBStatusCacheHit, true)
+		misses, _, failed := c.(sqlite.DBStatus).Status(sqlite.DBStatusCacheMiss, true)
+		pages = hits + misses
+		return errors.Join(err, failed)
+	})
+	return pages, errors.Join(err, conn.Close())
 }

@@ -81,6 +81,9 @@ func (f *sqliteFile) setTempStore(ctx context.Context, rows int) error {
 // It sets synchronous=FULL, because a region leader must never have fewer writes than its
 // followers, even after a power failure.
 func openFile(path string, create bool) (*sqliteFile, error) {
+	if err := registerFunctions(); err != nil {
+		return nil, err
+	}
 	mode := "rw"
 	if create {
 		mode = "rwc"

@@ -47,8 +47,13 @@ func runFillModel(t *testing.T, n uint64) {
 	if n%3 == 0 {
 		schema.PrimaryKey = nil
 	}
+	schemas := []*metasrvpb.TableSchema{schema}
+	if n%3 == 1 {
+		schema = firstVersion(schema)
+		schemas = append(schemas, schema)
+	}
 	m := &fillModel{filling: startFilling(t, schema, sources, followerRole), random: rand.New(rand.NewPCG(n, 0)),
-		schemas: []*metasrvpb.TableSchema{schema}, logs: make([][]*tsdbpb.LogRecord, sources)}
+		schemas: schemas, logs: make([][]*tsdbpb.LogRecord, sources)}
 	for step := range 120 {
 		if step == 15 {
 			m.createTarget()

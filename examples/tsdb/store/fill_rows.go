@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"slices"
 
 	"github.com/metasrv/metasrv/examples/tsdb/batch"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
@@ -20,6 +21,7 @@ const rowidsPerBlock = 4096
 type rowCopier struct {
 	fillStep
 	segment           segment
+	projection        *projection
 	removed, inserted pendingRows
 	// blocks caches the results of targetBlock.
 	blocks map[int64]int64
@@ -32,28 +34,31 @@ type pendingRows struct {
 	rowids []int64
 }
 
-func newRowCopier(s fillStep, g segment) *rowCopier {
-	columns := s.source.schema.GetColumns()
-	return &rowCopier{fillStep: s, segment: g, blocks: map[int64]int64{}, removed: pendingRows{Builder: batch.New(columns)}, inserted: pendingRows{Builder: batch.New(columns)}}
+func newRowCopier(s fillStep, g segment, p *projection) *rowCopier {
+	return &rowCopier{
+		fillStep: s, segment: g, projection: p, blocks: map[int64]int64{},
+		removed: pendingRows{Builder: batch.New(p.columns)}, inserted: pendingRows{Builder: batch.New(p.columns)},
+	}
 }
 
-// add queues a row. Each key may come only once.
+// add queues a row. A key may come again only after it came as deleted.
 func (c *rowCopier) add(ctx context.Context, row capturedRow) (err error) {
-	values := row.values
-	if values == nil {
-		if values, err = c.source.rowOfKey(c.segment, row.key); err != nil {
+	switch {
+	case row.deleted && c.source.chunked:
+		row.values[slices.Index(c.projection.selected, c.source.timeColumn())] = row.key[1]
+	case row.deleted:
+		if row.values, err = c.source.rowOfKey(c.segment, row.key); err != nil {
 			return err
 		}
 	}
-	for i, column := range c.source.schema.GetColumns() {
-		if values[i], err = fromSQL(values[i], column.GetType()); err != nil {
-			return err
-		}
+	values, err := c.projection.decode(row.values)
+	if err != nil {
+		return err
 	}
 	belongs, err := c.belongsToTarget(values)
 	switch {
 	case err != nil:
-	case belongs && row.values != nil:
+	case belongs && !row.deleted:
 		err = c.queue(ctx, &c.inserted, row.key, values)
 	case belongs, row.changed && !c.source.hasPrimaryKey(): // a rowid may be reused
 		err = c.queue(ctx, &c.removed, row.key, values)
@@ -101,41 +106,36 @@ func (c *rowCopier) targetBlock(ctx context.Context, block int64) (id int64, err
 
 // flush stores the queued rows in the target.
 func (c *rowCopier) flush(ctx context.Context) error {
-	for _, p := range c.take(&c.removed) {
-		key := p.table.key(p.segment)
-		n, err := p.exec(ctx, c.to, "DELETE FROM "+p.data+" WHERE ("+commaList(key)+") IN (SELECT * FROM (", key, "))")
-		if err != nil {
-			return err
-		}
+	err := c.take(ctx, &c.removed, func(p segmentRows) error {
+		n, err := p.remove(ctx, c.to)
 		c.state.Rows -= min(c.state.Rows, uint64(n))
+		return err
+	})
+	if err != nil {
+		return err
 	}
-	for _, p := range c.take(&c.inserted) {
+	return c.take(ctx, &c.inserted, func(p segmentRows) error {
 		columns := p.insertColumns()
 		into := " INTO " + p.data + " (" + commaList(columns) + ")"
 		n, err := p.exec(ctx, c.to, "INSERT OR IGNORE"+into, columns, "") // counts the new rows
 		if err == nil && n < len(p.rows) {
 			_, err = p.exec(ctx, c.to, "INSERT OR REPLACE"+into, columns, "")
 		}
-		if err != nil {
-			return err
-		}
 		c.state.Rows += uint64(n)
-	}
-	return nil
+		return err
+	})
 }
 
-// take empties rows, and assigns them to the segments of the target.
-func (c *rowCopier) take(rows *pendingRows) []segmentRows {
-	b := rows.Take()
-	for i, column := range c.source.schema.GetColumns() {
-		b.Columns[i].Id = column.GetId()
-	}
-	parts := c.target.table.Load().divide(b)
-	if rows.rowids != nil {
-		parts[0].values["rowid"] = &tsdbpb.ColumnValues{Type: metasrvpb.DataType_DATA_TYPE_INT64, Int64S: rows.rowids}
-		rows.rowids = nil
-	}
-	return parts
+// take empties rows, and calls fn with their part for each segment of the target.
+func (c *rowCopier) take(ctx context.Context, rows *pendingRows, fn func(segmentRows) error) error {
+	b, rowids := c.source.withColumnIDs(rows.Take()), rows.rowids
+	rows.rowids = nil
+	return c.target.eachSegment(ctx, c.to, b, func(p segmentRows) error {
+		if rowids != nil {
+			p.values["rowid"] = &tsdbpb.ColumnValues{Type: metasrvpb.DataType_DATA_TYPE_INT64, Int64S: rowids}
+		}
+		return fn(p)
+	})
 }
 
 // rowOfKey returns the row with a stored key of g. All columns outside the primary key are NULL.

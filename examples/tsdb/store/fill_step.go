@@ -66,7 +66,7 @@ func (s fillStep) copyWriteIDs(ctx context.Context, c *tableCursor) (exact bool,
 	brief := context.WithoutCancel(ctx) // or the driver starts a goroutine for each id
 	return writeIDTable().copyTo(ctx, s.from, c, s.stepRows, func(row capturedRow) error {
 		statement := insert
-		if row.values == nil {
+		if row.deleted {
 			statement = remove
 		}
 		_, err := statement.ExecContext(brief, row.key...)
@@ -80,8 +80,13 @@ func (s fillStep) copyRows(ctx context.Context, g segment, c *tableCursor) (exac
 			return false, errors.New("partition column " + name + " is not in the primary key") // so regions may share a key
 		}
 	}
-	rows := newRowCopier(s, g)
-	exact, err = s.source.captured(g).copyTo(ctx, s.from, c, s.stepRows, func(row capturedRow) error { return rows.add(ctx, row) })
+	p, err := s.source.projectAll()
+	if err != nil {
+		return false, err
+	}
+	rows, source := newRowCopier(s, g, p), s.source.captured(g)
+	source.columns = p.selected
+	exact, err = source.copyTo(ctx, s.from, c, s.stepRows, func(row capturedRow) error { return rows.add(ctx, row) })
 	if err != nil {
 		return false, err
 	}

@@ -16,7 +16,6 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/batch"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/reduction"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 const (
@@ -96,7 +95,7 @@ func (r *Replica) executeQuery(ctx context.Context, q *tsdbpb.QueryRequest, a *r
 		if err := table.checkNamesAreCurrent(q.GetRoute()); err != nil {
 			return err
 		}
-		statement, args, columns, err := table.querySQL(q)
+		statement, columns, err := table.querySQL(q)
 		if err != nil {
 			return err
 		}
@@ -106,14 +105,9 @@ func (r *Replica) executeQuery(ctx context.Context, q *tsdbpb.QueryRequest, a *r
 				return err
 			}
 			scan := reducingScan{plan: plan, units: r.units, work: work, yield: yield}
-			return scan.run(ctx, f.reader, statement, args)
+			return scan.run(ctx, f.reader, statement, columns)
 		}
-		rows, err := f.reader.QueryContext(ctx, statement, args...)
-		if err != nil {
-			return fmt.Errorf("query region %s: %w", r.region, err)
-		}
-		defer func() { _ = rows.Close() }() // rows.Err reports any error
-		return streamBatches(rows, columns, yield)
+		return streamBatches(ctx, f.reader, statement, columns, yield)
 	})
 }
 
@@ -188,38 +182,19 @@ func (r *Replica) walSize() int64 {
 	return info.Size()
 }
 
-func streamBatches(rows *sql.Rows, columns []*metasrvpb.Column, yield func(*tsdbpb.RowBatch) error) error {
-	b := batch.New(columns)
-	row := make([]any, max(1, len(columns)))
-	targets := make([]any, len(row))
-	for i := range row {
-		targets[i] = &row[i]
-	}
-	for rows.Next() {
-		if err := rows.Scan(targets...); err != nil {
-			return err
-		}
-		for i, c := range columns {
-			v, err := fromSQL(row[i], c.GetType())
-			if err != nil {
-				return err
-			}
-			row[i] = v
-		}
-		if err := b.Append(row[:len(columns)]); err != nil {
+func streamBatches(ctx context.Context, db *sql.DB, statement fragment, p *projection, yield func(*tsdbpb.RowBatch) error) error {
+	b := batch.New(p.columns)
+	err := p.scan(ctx, db, statement, func(row []any) error {
+		if err := b.Append(row); err != nil {
 			return fmt.Errorf("%w: a stored row doesn't fit the schema: %w", ErrDamaged, err)
 		}
-		if b.Len() >= rowsPerBatch || b.Bytes() >= bytesPerBatch {
-			if err := yield(b.Take()); err != nil {
-				return err
-			}
+		if b.Len() < rowsPerBatch && b.Bytes() < bytesPerBatch {
+			return nil
 		}
-	}
-	if err := rows.Err(); err != nil {
+		return yield(b.Take())
+	})
+	if err != nil || b.Len() == 0 {
 		return err
-	}
-	if b.Len() == 0 {
-		return nil
 	}
 	return yield(b.Take())
 }

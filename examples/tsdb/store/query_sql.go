@@ -1,13 +1,14 @@
 package store
 
 import (
+	"fmt"
 	"math"
+	"slices"
 	"strings"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/examples/tsdb/batch"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // maxFilterValues limits the values in a query's filters, to stay below SQLite's limit on bound
@@ -23,101 +24,219 @@ var operators = map[tsdbpb.Comparison]string{
 	tsdbpb.Comparison_COMPARISON_GE: ">=",
 }
 
-// querySQL translates q to an SQLite statement, its arguments and the result columns. User-supplied
-// names and values never appear in the statement text.
-func (t *table) querySQL(q *tsdbpb.QueryRequest) (string, []any, []*metasrvpb.Column, error) {
-	var columns []*metasrvpb.Column
-	var names []string
-	for _, name := range q.GetColumns() {
-		i, ok := t.index[name]
-		if !ok {
-			return "", nil, nil, unknownColumnError("columns", name)
-		}
-		columns, names = append(columns, t.schema.GetColumns()[i]), append(names, t.names[i])
+// fragment is a part of an SQLite statement, with its arguments. The names and strings of users
+// never appear in its text.
+type fragment struct {
+	text string
+	args []any
+}
+
+// compose replaces each %s in format by the next part.
+func compose(format string, parts ...fragment) (f fragment) {
+	for _, part := range parts {
+		before, after, _ := strings.Cut(format, "%s")
+		f.text, f.args, format = f.text+before+part.text, append(f.args, part.args...), after
 	}
-	if len(names) == 0 {
-		names = []string{"1"}
-	}
-	var sql strings.Builder
-	sql.WriteString("SELECT " + strings.Join(names, ", ") + " FROM " + t.source())
-	where, args, err := t.whereSQL(q.GetFilters())
+	f.text += format
+	return f
+}
+
+func joinFragments(parts []fragment, separator string) fragment {
+	return compose(strings.TrimPrefix(strings.Repeat(separator+"%s", len(parts)), separator), parts...)
+}
+
+// condition is a filter of a query. test follows the column, as in "> ?".
+type condition struct {
+	column     int
+	comparison tsdbpb.Comparison
+	test       fragment
+}
+
+// selection has the columns and the filters of a query.
+type selection struct {
+	*projection
+	table      *table
+	conditions []condition
+}
+
+// querySQL translates q to an SQLite statement. With a reduction, it selects at least the rows that
+// decide the result.
+func (t *table) querySQL(q *tsdbpb.QueryRequest) (fragment, *projection, error) {
+	s, err := t.newSelection(q)
 	if err != nil {
-		return "", nil, nil, err
+		return fragment{}, nil, err
 	}
-	sql.WriteString(where)
-	for i, o := range q.GetOrder() {
-		column, ok := t.index[o.GetColumn()]
+	var order []string
+	top := &tsdbpb.Reduction{RowsPerGroup: uint32(q.GetLimit())}
+	for _, o := range q.GetOrder() {
+		i, ok := t.index[o.GetColumn()]
 		if !ok {
-			return "", nil, nil, unknownColumnError("order", o.GetColumn())
+			return fragment{}, nil, unknownColumnError("order", o.GetColumn())
 		}
-		if i == 0 {
-			sql.WriteString(" ORDER BY ")
-		} else {
-			sql.WriteString(", ")
+		if order = append(order, t.valueSQL(i)); o.GetDescending() {
+			order[len(order)-1] += " DESC"
 		}
-		sql.WriteString(t.names[column])
-		if o.GetDescending() {
-			sql.WriteString(" DESC")
+		top.OrderBy = append(top.OrderBy, &tsdbpb.SortKey{Term: &tsdbpb.Term{Column: o.GetColumn()}, Descending: o.GetDescending()})
+	}
+	var ends []seriesEnd
+	switch limit := q.GetLimit(); {
+	case q.GetReduction() != nil && order == nil && limit == 0:
+		ends = t.neededEnds(q.GetReduction())
+	case order != nil && limit > 0 && limit <= math.MaxUint32 && len(t.segments()) == 1 && s.namesSeries():
+		ends = t.neededEnds(top)
+	}
+	statement := s.scanSQL(order != nil && q.GetOrder()[0].GetColumn() == t.schema.GetTimeIndex())
+	if ends != nil {
+		if seek := s.seekSQL(ends); len(seek.args) <= maxFilterValues {
+			statement = seek
 		}
+	}
+	if order != nil {
+		statement.text += " ORDER BY " + commaList(order)
 	}
 	if limit := q.GetLimit(); limit > 0 {
-		sql.WriteString(" LIMIT ?")
-		args = append(args, int64(min(limit, math.MaxInt64)))
+		statement.text += fmt.Sprint(" LIMIT ", min(limit, math.MaxInt64))
 	}
-	return sql.String(), args, columns, nil
+	return statement, s.projection, nil
 }
 
 func unknownColumnError(field, name string) error {
 	return metasrv.InvalidArgument(field, "the table has no column %q", name)
 }
 
-func (t *table) whereSQL(filters []*tsdbpb.Filter) (string, []any, error) {
-	var conditions []string
-	var args []any
-	for _, f := range filters {
+func (t *table) newSelection(q *tsdbpb.QueryRequest) (*selection, error) {
+	p, err := t.project(q.GetColumns())
+	if err != nil {
+		return nil, err
+	}
+	s, count := &selection{projection: p, table: t}, 0
+	for _, f := range q.GetFilters() {
 		i, ok := t.index[f.GetColumn()]
 		if !ok {
-			return "", nil, unknownColumnError("filters", f.GetColumn())
+			return nil, unknownColumnError("filters", f.GetColumn())
 		}
 		var values []any
 		for _, v := range f.GetValues() {
 			literal, err := batch.Literal(v, t.schema.GetColumns()[i].GetType())
 			if err != nil {
-				return "", nil, err
+				return nil, err
 			}
 			values = append(values, toSQL(literal))
 		}
-		condition, err := conditionSQL(t.names[i], f, len(values))
+		test, err := testSQL(f, len(values))
 		if err != nil {
-			return "", nil, err
+			return nil, err
 		}
-		conditions, args = append(conditions, condition), append(args, values...)
+		s.conditions, count = append(s.conditions, condition{i, f.GetComparison(), fragment{test, values}}), count+len(values)
 	}
-	switch {
-	case len(args) > maxFilterValues:
-		return "", nil, metasrv.InvalidArgument("filters", "have %d values, at most %d are allowed", len(args), maxFilterValues)
-	case len(conditions) == 0:
-		return "", args, nil
+	if count > maxFilterValues {
+		return nil, metasrv.InvalidArgument("filters", "have %d values, at most %d are allowed", count, maxFilterValues)
 	}
-	return " WHERE " + strings.Join(conditions, " AND "), args, nil
+	return s, nil
 }
 
-func conditionSQL(column string, f *tsdbpb.Filter, values int) (string, error) {
+// scanSQL selects all rows that pass the filters. SQLite has no statistics, so for a chunked file
+// scanSQL chooses between the key and the index of the time.
+func (s *selection) scanSQL(sortsByTime bool) fragment {
+	t := s.table
+	source, bounds := t.source(), "true"
+	if t.chunked {
+		source, bounds = t.rowsByKeySQL(), t.betweenSQL(s.timeRange())
+		filtersTime := slices.ContainsFunc(s.conditions, func(c condition) bool { return c.column == t.seriesTime() })
+		if (sortsByTime || filtersTime) && s.allowedValues(t.chunkKey()[0]) == nil {
+			source, bounds = "data INDEXED BY data_time CROSS JOIN chunks NOT INDEXED ON id = chunk", "true"
+		}
+	}
+	return compose(s.selectSQL()+" FROM "+source+" WHERE "+bounds+" AND %s", s.where(t.valueSQL))
+}
+
+// rowsByKeySQL returns the operand of FROM that reads the base segment in the order of its key.
+func (t *table) rowsByKeySQL() string {
+	const data = "data INDEXED BY sqlite_autoindex_data_1"
+	if t.chunked {
+		return "chunks INDEXED BY chunks_key CROSS JOIN " + data + " ON chunk = id"
+	}
+	return data
+}
+
+// betweenSQL returns the condition that restricts rowsByKeySQL to a range of seriesTime.
+func (t *table) betweenSQL(from, to string) string {
+	between := t.names[t.seriesTime()] + " BETWEEN " + from + " AND " + to
+	if t.chunked {
+		between += " AND max_time >= " + from + " AND min_time <= " + to
+	}
+	return between
+}
+
+// where returns the conjunction of the filters. valueSQL gives the expression for a column.
+func (s *selection) where(valueSQL func(column int) string) fragment {
+	parts := []fragment{{text: "true"}}
+	for _, c := range s.conditions {
+		parts = append(parts, compose(valueSQL(c.column)+" %s", c.test))
+	}
+	return joinFragments(parts, " AND ")
+}
+
+// allowedValues returns the values to which a filter restricts an SQLite column, or nil.
+func (s *selection) allowedValues(name string) []any {
+	for _, c := range s.conditions {
+		if s.table.names[c.column] == name && (c.comparison == tsdbpb.Comparison_COMPARISON_EQ || c.comparison == tsdbpb.Comparison_COMPARISON_IN) {
+			return c.test.args
+		}
+	}
+	return nil
+}
+
+// namesSeries reports whether a filter lists the values of the first key column.
+func (s *selection) namesSeries() bool {
+	return s.table.hasPrimaryKey() && s.allowedValues(s.table.baseKey()[0]) != nil
+}
+
+// timeRange returns two numbers between which the filters keep seriesTime.
+func (s *selection) timeRange() (string, string) {
+	from, to := int64(math.MinInt64), int64(math.MaxInt64)
+	for _, c := range s.conditions {
+		if c.column != s.table.seriesTime() || len(c.test.args) == 0 || c.comparison == tsdbpb.Comparison_COMPARISON_NE {
+			continue
+		}
+		var times []int64
+		for _, v := range c.test.args {
+			times = append(times, v.(int64))
+		}
+		if !c.isUpperBound() {
+			from = max(from, slices.Min(times))
+		}
+		if !c.isLowerBound() {
+			to = min(to, slices.Max(times))
+		}
+	}
+	return fmt.Sprint(from), fmt.Sprint(to)
+}
+
+func (c condition) isLowerBound() bool {
+	return c.comparison == tsdbpb.Comparison_COMPARISON_GT || c.comparison == tsdbpb.Comparison_COMPARISON_GE
+}
+
+func (c condition) isUpperBound() bool {
+	return c.comparison == tsdbpb.Comparison_COMPARISON_LT || c.comparison == tsdbpb.Comparison_COMPARISON_LE
+}
+
+func testSQL(f *tsdbpb.Filter, values int) (string, error) {
 	wrong := func(want string) error {
 		return metasrv.InvalidArgument("filters", "%s on column %q has %d values, %s wanted",
 			f.GetComparison(), f.GetColumn(), values, want)
 	}
 	switch c := f.GetComparison(); c {
 	case tsdbpb.Comparison_COMPARISON_IN:
-		return column + " IN (" + strings.TrimSuffix(strings.Repeat("?,", values), ",") + ")", nil
+		return "IN (" + strings.TrimSuffix(strings.Repeat("?,", values), ",") + ")", nil
 	case tsdbpb.Comparison_COMPARISON_IS_NULL, tsdbpb.Comparison_COMPARISON_IS_NOT_NULL:
 		if values != 0 {
 			return "", wrong("none")
 		}
 		if c == tsdbpb.Comparison_COMPARISON_IS_NULL {
-			return column + " IS NULL", nil
+			return "IS NULL", nil
 		}
-		return column + " IS NOT NULL", nil
+		return "IS NOT NULL", nil
 	default:
 		operator, ok := operators[c]
 		if !ok {
@@ -126,6 +245,6 @@ func conditionSQL(column string, f *tsdbpb.Filter, values int) (string, error) {
 		if values != 1 {
 			return "", wrong("one")
 		}
-		return column + " " + operator + " ?", nil
+		return operator + " ?", nil
 	}
 }

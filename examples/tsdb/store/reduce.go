@@ -3,10 +3,7 @@ package store
 import (
 	"context"
 	"database/sql"
-	"database/sql/driver"
-	"errors"
 	"fmt"
-	"io"
 
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/query"
@@ -29,73 +26,40 @@ type reducingScan struct {
 	yield func(*tsdbpb.RowBatch) error
 }
 
-// run executes the statement, which selects the plan's columns. It reads from the driver directly,
-// because sql.Rows takes locks and converts values for each row.
-func (s *reducingScan) run(ctx context.Context, db *sql.DB, statement string, args []any) error {
-	conn, err := db.Conn(ctx)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = conn.Close() }() // only returns the connection to the pool
-	named := make([]driver.NamedValue, len(args))
-	for i, v := range args {
-		named[i] = driver.NamedValue{Ordinal: i + 1, Value: v}
-	}
-	return conn.Raw(func(c any) error {
-		rows, err := c.(driver.QueryerContext).QueryContext(ctx, statement, named)
-		if err != nil {
-			return err
-		}
-		defer func() { _ = rows.Close() }() // Next reports any error
-		return s.reduce(ctx, rows)
-	})
-}
-
-func (s *reducingScan) reduce(ctx context.Context, rows driver.Rows) error {
-	reducer := s.plan.NewReducer()
-	for ctx.Err() == nil {
-		bytes, err := s.addBatch(reducer, rows)
+// run executes the statement, which selects the plan's columns.
+func (s *reducingScan) run(ctx context.Context, db *sql.DB, statement fragment, p *projection) error {
+	reducer, row := s.plan.NewReducer(), query.Row{Values: make([]partition.Value, len(p.columns))}
+	rows, bytes := 0, 0
+	countLoad := func() { // the load follows the input, however small the result is
 		if bytes > 0 {
-			s.units.Read(bytes) // the load follows the input, however small the result is
+			s.units.Read(bytes)
 		}
-		if errors.Is(err, io.EOF) {
-			return s.send(reducer.Take())
-		}
-		if err == nil && reducer.Bytes() >= maxReducerBytes {
-			err = s.send(reducer.Take())
-		}
-		if err != nil {
-			return err
-		}
-		s.work.Wait(ctx)
+		rows, bytes = 0, 0
 	}
-	return ctx.Err()
-}
-
-// addBatch adds up to one batch of rows to reducer, and returns their size. After the last row, it
-// also returns io.EOF.
-func (s *reducingScan) addBatch(reducer *query.Reducer, rows driver.Rows) (bytes int, err error) {
-	columns := s.plan.Columns()
-	stored := make([]driver.Value, len(rows.Columns()))
-	row := query.Row{Values: make([]partition.Value, len(columns))}
-	for n := 0; n < rowsPerBatch && bytes < bytesPerBatch; n++ {
-		if err := rows.Next(stored); err != nil {
-			return bytes, err
-		}
-		for i, c := range columns {
-			v, err := fromSQL(stored[i], c.GetType())
-			if err != nil {
-				return bytes, err
-			}
-			row.Values[i] = batch.ToTyped(c.GetType(), v)
-			if v != nil && row.Values[i].Type() != c.GetType() {
-				return bytes, fmt.Errorf("%w: column %q is %s, but has a %T", ErrDamaged, c.GetName(), c.GetType(), v)
+	err := p.scan(ctx, db, statement, func(values []any) error {
+		for i, c := range p.columns {
+			row.Values[i] = batch.ToTyped(c.GetType(), values[i])
+			if values[i] != nil && row.Values[i].Type() != c.GetType() {
+				return fmt.Errorf("%w: column %q is %s, but has a %T", ErrDamaged, c.GetName(), c.GetType(), values[i])
 			}
 		}
 		reducer.Add(row)
-		bytes += encodedSize(row)
+		rows, bytes = rows+1, bytes+encodedSize(row)
+		if rows < rowsPerBatch && bytes < bytesPerBatch {
+			return nil
+		}
+		countLoad()
+		s.work.Wait(ctx)
+		if reducer.Bytes() < maxReducerBytes {
+			return nil
+		}
+		return s.send(reducer.Take())
+	})
+	countLoad()
+	if err != nil {
+		return err
 	}
-	return bytes, nil
+	return s.send(reducer.Take())
 }
 
 // send yields rows in batches of limited size.

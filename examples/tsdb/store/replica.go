@@ -27,9 +27,11 @@ type Replica struct {
 	name   string
 	// table is nil if the replica's file could not be loaded. It changes only under writeLock.
 	table atomic.Pointer[table]
-	// writeLock serializes write transactions. It also guards ages.
+	// writeLock serializes write transactions. It also guards ages and cacheGeneration.
 	writeLock *semaphore.Weighted
 	ages      writeAgeTracker
+	// cacheGeneration is part of the replica's keys in the chunkCache.
+	cacheGeneration uint64
 	// querySlots is a semaphore with a token for each running query.
 	querySlots chan struct{}
 	units      *client.ReplicaCounter
@@ -61,6 +63,7 @@ func newReplica(s *Store, region metasrv.RegionID, id metasrv.ReplicaID) *Replic
 		units: s.units.Replica(region, id), querySlots: make(chan struct{}, maxRunningQueries), writeLock: semaphore.NewWeighted(1),
 	}
 	r.lifetimeCtx, r.cancelLifetime = context.WithCancel(context.Background())
+	r.invalidateChunks()
 	return r
 }
 

@@ -24,6 +24,11 @@ const fileFormat = 2
 // Releases e0c9e57 and 254450c would misread it.
 const changedFileFormat = 3
 
+// chunkedFileFormat is the format of a chunked file. Release 04c172bf can't read it.
+const chunkedFileFormat = 4
+
+func isChunked(meta map[string]any) bool { return meta["format"] == int64(chunkedFileFormat) }
+
 // bookkeepingTablesDDL lists the statements that create a replica's bookkeeping tables. "writes"
 // stores write ids for deduplication, "log" stores records for lagging replicas, and "epochs"
 // stores each epoch's first sequence number.
@@ -37,7 +42,7 @@ var bookkeepingTablesDDL = []string{
 
 // create creates the replica's file atomically, by writing a temporary file and renaming it.
 func (r *Replica) create(ctx context.Context, d *tsdbpb.CreateRegionRequest) error {
-	t, err := newTable(d)
+	t, err := newTable(d, canBeChunked(d.GetSchema()))
 	if err != nil {
 		return err
 	}
@@ -157,9 +162,9 @@ func checkFormat(meta map[string]any) error {
 	switch {
 	case !ok || format < 1:
 		return fmt.Errorf("%w: it doesn't say of which version it is", ErrDamaged)
-	case format != fileFormat && format != changedFileFormat:
-		return fmt.Errorf("%w: it is of version %d, this program reads version %d or %d; start the version of tsdb that reads it, or, where other "+
-			"replicas of the region are in sync, delete it: metasrv has the replica rebuilt from them", ErrFormat, format, fileFormat, changedFileFormat)
+	case format < fileFormat || format > chunkedFileFormat:
+		return fmt.Errorf("%w: it is of version %d, this program reads version %d to %d; start the version of tsdb that reads it, or, where other "+
+			"replicas of the region are in sync, delete it: metasrv has the replica rebuilt from them", ErrFormat, format, fileFormat, chunkedFileFormat)
 	}
 	return nil
 }
@@ -190,7 +195,7 @@ func (r *Replica) load(ctx context.Context) error {
 			d.GetRoute().GetRegionId() != uint64(r.region) || d.GetRoute().GetReplicaId() != uint64(r.id) {
 			return fmt.Errorf("%w: it holds replica %d of region %s", ErrDamaged, id, metasrv.RegionID(region))
 		}
-		t, err := newTable(d)
+		t, err := newTable(d, isChunked(meta))
 		if err != nil {
 			return err
 		}

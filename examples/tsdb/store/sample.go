@@ -16,24 +16,18 @@ func (r *Replica) SampleRows(ctx context.Context, names []string, limit int) (sa
 	defer cancel()
 	defer context.AfterFunc(r.lifetimeContext(), cancel)()
 	err = r.withFile(func(f *sqliteFile) error {
-		statement, args, columns, err := r.table.Load().querySQL(&tsdbpb.QueryRequest{Columns: names})
+		statement, p, err := r.table.Load().querySQL(&tsdbpb.QueryRequest{Columns: names})
 		if err != nil {
 			return err
 		}
 		// SQLite keeps only the best limit rows while it sorts.
-		rows, err := f.reader.QueryContext(ctx, fmt.Sprintf("SELECT * FROM (%s) ORDER BY random() LIMIT %d", statement, limit), args...)
-		if err != nil {
-			return fmt.Errorf("sample region %s: %w", r.region, err)
-		}
-		defer func() { _ = rows.Close() }() // rows.Err reports any error
-		return streamBatches(rows, columns, func(b *tsdbpb.RowBatch) error {
-			for row := range int(b.GetRowCount()) {
-				key := make([]partition.Value, len(columns))
-				for i, c := range b.GetColumns() {
-					key[i] = batch.TypedValue(c, row)
-				}
-				sample = append(sample, key)
+		statement.text += fmt.Sprint(" ORDER BY random() LIMIT ", limit)
+		return p.scan(ctx, f.reader, statement, func(row []any) error {
+			key := make([]partition.Value, len(row))
+			for i, c := range p.columns {
+				key[i] = batch.ToTyped(c.GetType(), row[i])
 			}
+			sample = append(sample, key)
 			return nil
 		})
 	})

@@ -33,12 +33,14 @@ type table struct {
 	// fillers has a value for each NOT NULL column of the file. A log record lacks such a column if
 	// the column was dropped, or is newer than the record.
 	fillers map[string]any
+	// chunked is true if the file has the layout of chunk.go.
+	chunked bool
 }
 
 // newTable validates the schemas in d and returns their SQLite mapping, or INVALID_ARGUMENT.
 // d.Schema is the base schema, and d.Table may have a newer one.
-func newTable(d *tsdbpb.CreateRegionRequest) (*table, error) {
-	t := &table{definition: d, schema: d.GetSchema(), base: d.GetSchema(), index: map[string]int{}}
+func newTable(d *tsdbpb.CreateRegionRequest, chunked bool) (*table, error) {
+	t := &table{chunked: chunked, definition: d, schema: d.GetSchema(), base: d.GetSchema(), index: map[string]int{}}
 	if newer := d.GetTable().GetSchema(); newer.GetVersion() > t.base.GetVersion() {
 		t.definition, t.schema = proto.CloneOf(d), newer
 		t.definition.Schema, t.definition.TableName = newer, d.GetTable().GetTableName()
@@ -81,6 +83,9 @@ func (t *table) storedDefinition() *tsdbpb.CreateRegionRequest {
 
 // format returns the lowest file format that can hold t.
 func (t *table) format() int {
+	if t.chunked {
+		return chunkedFileFormat
+	}
 	if t.schema.GetVersion() > 0 {
 		return changedFileFormat
 	}
@@ -105,9 +110,15 @@ var sqlTypes = map[metasrvpb.DataType]string{
 
 func baseColumnName(position int) string { return fmt.Sprintf("c%d", position) }
 
+// createClusteredSQL takes the name, the columns and the key of an SQLite table.
+const createClusteredSQL = "CREATE TABLE IF NOT EXISTS %s (%s, PRIMARY KEY (%s)) STRICT, WITHOUT ROWID"
+
 // createSQL returns the statements that create a segment with the base columns, unless it exists.
 // Rows are clustered by the primary key. The time column gets an index, unless it leads that key.
 func (t *table) createSQL(g segment) []string {
+	if t.chunked {
+		return t.createChunksSQL()
+	}
 	var columns []string
 	for i, c := range t.base.GetColumns() {
 		definition := baseColumnName(i) + " " + sqlTypes[c.GetType()]
@@ -119,15 +130,14 @@ func (t *table) createSQL(g segment) []string {
 	if g.extended {
 		columns = append(columns, addedKeyColumn+" BLOB NOT NULL")
 	}
-	const clustered = "CREATE TABLE IF NOT EXISTS %s (%s, PRIMARY KEY (%s)) STRICT, WITHOUT ROWID"
 	key := t.key(g)
-	statements := []string{fmt.Sprintf(clustered, g.data, commaList(columns), commaList(key))}
+	statements := []string{fmt.Sprintf(createClusteredSQL, g.data, commaList(columns), commaList(key))}
 	if !t.hasPrimaryKey() {
 		statements[0] = fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (%s) STRICT", g.data, commaList(columns))
 		columns = append(columns, "rowid INTEGER")
 	}
 	if t.hasUndo() {
-		statements = append(statements, fmt.Sprintf(clustered, g.undo, "seq INTEGER NOT NULL, "+commaList(columns), "seq, "+commaList(key)))
+		statements = append(statements, fmt.Sprintf(createClusteredSQL, g.undo, "seq INTEGER NOT NULL, "+commaList(columns), "seq, "+commaList(key)))
 	}
 	if column := t.timeColumn(); column != "" && column != key[0] {
 		statements = append(statements, fmt.Sprintf("CREATE INDEX IF NOT EXISTS %[1]s_time ON %[1]s (%s)", g.data, column))

@@ -34,7 +34,7 @@ var (
 const addedKeyColumn = "added_key"
 
 func (t *table) segments() []segment {
-	if len(t.addedKey) == 0 {
+	if len(t.addedKey) == 0 || t.chunked {
 		return []segment{baseSegment}
 	}
 	return []segment{baseSegment, extendedSegment}
@@ -42,7 +42,7 @@ func (t *table) segments() []segment {
 
 // source returns the operand of FROM that has all rows.
 func (t *table) source() string {
-	if len(t.addedKey) == 0 {
+	if len(t.segments()) == 1 {
 		return baseSegment.data
 	}
 	return fmt.Sprintf("(SELECT %[1]s FROM %s UNION ALL SELECT %[1]s FROM %[3]s)", commaList(t.names), baseSegment.data, extendedSegment.data)
@@ -50,21 +50,30 @@ func (t *table) source() string {
 
 // key returns the SQLite columns that identify a row of g.
 func (t *table) key(g segment) []string {
-	if !t.hasPrimaryKey() {
+	switch {
+	case !t.hasPrimaryKey():
 		return []string{"rowid"}
+	case t.chunked:
+		return []string{chunkColumn, t.timeColumn()}
+	case g.extended:
+		return append(t.baseKey(), addedKeyColumn)
 	}
-	var key []string
+	return t.baseKey()
+}
+
+// baseKey returns the SQLite names of the primary key of the base schema.
+func (t *table) baseKey() (key []string) {
 	for _, name := range t.base.GetPrimaryKey() {
 		key = append(key, t.names[t.index[name]])
-	}
-	if g.extended {
-		key = append(key, addedKeyColumn)
 	}
 	return key
 }
 
 // undoColumns returns the SQLite columns that are needed to restore a row of g.
 func (t *table) undoColumns(g segment) []string {
+	if t.chunked {
+		return append(t.key(g), stringsColumn, fieldsColumn)
+	}
 	all := slices.Concat(t.key(g), t.names, slices.Collect(maps.Keys(t.fillers)))
 	slices.Sort(all)
 	return slices.Compact(all)
@@ -79,14 +88,33 @@ type segmentRows struct {
 	rows   []int
 }
 
-// divide assigns the rows of a log record to segments. It ignores columns that have been dropped.
-func (t *table) divide(b *tsdbpb.RowBatch) []segmentRows {
+// eachSegment calls fn with the rows of a log record that belong into each segment.
+func (r *Replica) eachSegment(ctx context.Context, tx *sql.Tx, b *tsdbpb.RowBatch, fn func(segmentRows) error) error {
+	t := r.table.Load()
+	if !t.chunked {
+		return t.divide(b, fn)
+	}
+	rows, err := r.packRows(ctx, tx, t.valuesByName(b), int(b.GetRowCount()))
+	if err != nil {
+		return err
+	}
+	return fn(rows)
+}
+
+// valuesByName returns the columns of a log record by their SQLite names, except for dropped ones.
+func (t *table) valuesByName(b *tsdbpb.RowBatch) map[string]*tsdbpb.ColumnValues {
 	values := map[string]*tsdbpb.ColumnValues{}
 	for _, c := range b.GetColumns() {
 		if i, ok := t.indexOfLogged(c); ok {
 			values[t.names[i]] = c
 		}
 	}
+	return values
+}
+
+// divide is eachSegment for a file that is not chunked.
+func (t *table) divide(b *tsdbpb.RowBatch, fn func(segmentRows) error) error {
+	values := t.valuesByName(b)
 	keys := t.encodeAddedKeys(values, int(b.GetRowCount()))
 	base, extended := segmentRows{baseSegment, t, values, nil}, segmentRows{extendedSegment, t, maps.Clone(values), nil}
 	extended.values[addedKeyColumn] = &tsdbpb.ColumnValues{Type: metasrvpb.DataType_DATA_TYPE_BYTES, ByteStrings: keys}
@@ -97,7 +125,14 @@ func (t *table) divide(b *tsdbpb.RowBatch) []segmentRows {
 			extended.rows = append(extended.rows, row)
 		}
 	}
-	return slices.DeleteFunc([]segmentRows{base, extended}, func(p segmentRows) bool { return len(p.rows) == 0 })
+	for _, p := range []segmentRows{base, extended} {
+		if len(p.rows) > 0 {
+			if err := fn(p); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 func (t *table) encodeAddedKeys(values map[string]*tsdbpb.ColumnValues, rows int) [][]byte {

@@ -302,7 +302,7 @@ func (c *IncomingSnapshot) writeDefinition(ctx context.Context, tx *sql.Tx) erro
 	if received.GetTable().GetSchema().GetVersion() > d.GetTable().GetSchema().GetVersion() {
 		d.Table = received.GetTable()
 	}
-	t, err := newTable(d)
+	t, err := newTable(d, isChunked(meta))
 	if err != nil {
 		return err
 	}

@@ -117,6 +117,11 @@ func (r *Replica) update(ctx context.Context, rows int, fn func(tx *sql.Tx, s *S
 	defer r.writeLock.Release(1)
 	return r.withFile(func(f *sqliteFile) error {
 		f.written.Store(false) // a failed transaction may close the connection
+		defer func() {
+			if !f.written.Load() {
+				r.invalidateChunks()
+			}
+		}()
 		if err := f.setTempStore(ctx, rows); err != nil {
 			return err
 		}

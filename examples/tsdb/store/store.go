@@ -45,6 +45,7 @@ type Store struct {
 	folder    *folder
 	logger    *slog.Logger
 	openFiles *openFileLRU
+	chunks    chunkCache
 	// units is never nil. processor may be nil.
 	units     *client.UnitCounter
 	processor *processor.Processor
@@ -296,6 +297,6 @@ func checkDefinition(d *tsdbpb.CreateRegionRequest) error {
 			return metasrv.InvalidArgument("peers", "%v is no other replica with an address", p)
 		}
 	}
-	_, err := newTable(d)
+	_, err := newTable(d, false)
 	return err
 }

@@ -630,7 +630,7 @@ func TestDamage(t *testing.T) {
 // the remedy. The file is not changed.
 func TestOtherVersion(t *testing.T) {
 	t.Parallel()
-	for _, version := range []int{1, 4} {
+	for _, version := range []int{1, 5} {
 		folder := t.TempDir()
 		s := open(t, folder)
 		create(t, s, definition(keyed()))

@@ -56,7 +56,7 @@ func (r *Replica) undoLastWrite(ctx context.Context, tx *sql.Tx, s *State) error
 		return fmt.Errorf("%w: record %d: %w", ErrDamaged, seq, err)
 	}
 	t := r.table.Load()
-	if err := t.deleteWrittenRows(ctx, tx, rows); err != nil {
+	if err := r.deleteWrittenRows(ctx, tx, rows); err != nil {
 		return err
 	}
 	restored, err := t.restoreUndoRows(ctx, tx, seq)
@@ -70,18 +70,21 @@ func (r *Replica) undoLastWrite(ctx context.Context, tx *sql.Tx, s *State) error
 }
 
 // deleteWrittenRows deletes the rows of the last stored write.
-func (t *table) deleteWrittenRows(ctx context.Context, tx *sql.Tx, rows *tsdbpb.RowBatch) error {
-	if !t.hasPrimaryKey() {
+func (r *Replica) deleteWrittenRows(ctx context.Context, tx *sql.Tx, rows *tsdbpb.RowBatch) error {
+	if !r.table.Load().hasPrimaryKey() {
 		_, err := tx.ExecContext(ctx, "DELETE FROM data WHERE rowid IN (SELECT rowid FROM data ORDER BY rowid DESC LIMIT ?)", int64(rows.GetRowCount()))
 		return err
 	}
-	for _, p := range t.divide(rows) {
-		key := t.key(p.segment)
-		if _, err := p.exec(ctx, tx, fmt.Sprintf("DELETE FROM %s WHERE (%s) IN (", p.data, commaList(key)), key, ")"); err != nil {
-			return err
-		}
-	}
-	return nil
+	return r.eachSegment(ctx, tx, rows, func(p segmentRows) error {
+		_, err := p.remove(ctx, tx)
+		return err
+	})
+}
+
+// remove deletes the stored rows with the keys of p, and counts them.
+func (p segmentRows) remove(ctx context.Context, tx *sql.Tx) (int, error) {
+	key := p.table.key(p.segment)
+	return p.exec(ctx, tx, "DELETE FROM "+p.data+" WHERE ("+commaList(key)+") IN (SELECT * FROM (", key, "))")
 }
 
 // restoreUndoRows brings back the rows that write seq overwrote or deleted, and counts them.

@@ -93,23 +93,18 @@ func (r *Replica) storeRecord(ctx context.Context, tx *sql.Tx, s *State, record 
 	if record.GetSeq() != s.StoredSeq+1 || record.GetEpoch() < s.LogEpoch {
 		return fmt.Errorf("write %d of epoch %d follows write %d of epoch %d", record.GetSeq(), record.GetEpoch(), s.StoredSeq, s.LogEpoch)
 	}
-	if err := r.table.Load().apply(ctx, tx, s, record, undoable); err != nil {
+	if err := r.apply(ctx, tx, s, record, undoable); err != nil {
 		return err
 	}
 	return addRecord(ctx, tx, s, record, keepInLog)
 }
 
 // apply makes the changes of record to the rows.
-func (t *table) apply(ctx context.Context, tx *sql.Tx, s *State, record *tsdbpb.LogRecord, undoable bool) error {
+func (r *Replica) apply(ctx context.Context, tx *sql.Tx, s *State, record *tsdbpb.LogRecord, undoable bool) error {
 	if record.GetRows().ExpireBefore != nil {
-		return t.expireRows(ctx, tx, s, record, undoable)
+		return r.expireRows(ctx, tx, s, record, undoable)
 	}
-	for _, p := range t.divide(record.GetRows()) {
-		if err := p.store(ctx, tx, record, undoable); err != nil {
-			return err
-		}
-	}
-	return nil
+	return r.eachSegment(ctx, tx, record.GetRows(), func(p segmentRows) error { return p.store(ctx, tx, record, undoable) })
 }
 
 // store stores the rows of p. If undoable is set, it also saves the rows that they overwrite. Time
@@ -148,6 +143,9 @@ func (p segmentRows) store(ctx context.Context, tx *sql.Tx, record *tsdbpb.LogRe
 
 // mergeClause returns the clause with which an insert of columns keeps stored values for its NULLs.
 func (p segmentRows) mergeClause(columns []string) string {
+	if p.table.chunked {
+		return mergeChunkedRows
+	}
 	var assignments []string
 	key := p.table.key(p.segment)
 	for _, name := range columns {

@@ -1393,9 +1393,11 @@ func (x *ConfirmResponse) GetCommittedEpoch() uint64 {
 }
 
 type StatusRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Leaves out the replicas. Release 04c172bf ignores it.
+	WithoutReplicas bool `protobuf:"varint,1,opt,name=without_replicas,json=withoutReplicas,proto3" json:"without_replicas,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *StatusRequest) Reset() {
@@ -1428,16 +1430,25 @@ func (*StatusRequest) Descriptor() ([]byte, []int) {
 	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{20}
 }
 
+func (x *StatusRequest) GetWithoutReplicas() bool {
+	if x != nil {
+		return x.WithoutReplicas
+	}
+	return false
+}
+
 type StatusResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	NodeId uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// 0 before the node is registered.
-	Incarnation   uint64           `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	StorageUuid   string           `protobuf:"bytes,3,opt,name=storage_uuid,json=storageUuid,proto3" json:"storage_uuid,omitempty"`
-	Version       string           `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
-	Replicas      []*ReplicaStatus `protobuf:"bytes,5,rep,name=replicas,proto3" json:"replicas,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Incarnation uint64           `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	StorageUuid string           `protobuf:"bytes,3,opt,name=storage_uuid,json=storageUuid,proto3" json:"storage_uuid,omitempty"`
+	Version     string           `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
+	Replicas    []*ReplicaStatus `protobuf:"bytes,5,rep,name=replicas,proto3" json:"replicas,omitempty"`
+	// Whether Install accepts a chunked file, which has the format 4.
+	ReadsChunkedFiles bool `protobuf:"varint,6,opt,name=reads_chunked_files,json=readsChunkedFiles,proto3" json:"reads_chunked_files,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -1503,6 +1514,13 @@ func (x *StatusResponse) GetReplicas() []*ReplicaStatus {
 		return x.Replicas
 	}
 	return nil
+}
+
+func (x *StatusResponse) GetReadsChunkedFiles() bool {
+	if x != nil {
+		return x.ReadsChunkedFiles
+	}
+	return false
 }
 
 // ReplicaStatus describes a replica on the node.
@@ -1768,14 +1786,16 @@ const file_tsdb_v1_datanode_proto_rawDesc = "" +
 	"\x0fConfirmResponse\x12#\n" +
 	"\rcommitted_seq\x18\x01 \x01(\x04R\fcommittedSeq\x12,\n" +
 	"\x0fcommitted_epoch\x18\x02 \x01(\x04H\x00R\x0ecommittedEpoch\x88\x01\x01B\x12\n" +
-	"\x10_committed_epoch\"\x0f\n" +
-	"\rStatusRequest\"\xbc\x01\n" +
+	"\x10_committed_epoch\":\n" +
+	"\rStatusRequest\x12)\n" +
+	"\x10without_replicas\x18\x01 \x01(\bR\x0fwithoutReplicas\"\xec\x01\n" +
 	"\x0eStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12!\n" +
 	"\fstorage_uuid\x18\x03 \x01(\tR\vstorageUuid\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\tR\aversion\x122\n" +
-	"\breplicas\x18\x05 \x03(\v2\x16.tsdb.v1.ReplicaStatusR\breplicas\"\xfd\x03\n" +
+	"\breplicas\x18\x05 \x03(\v2\x16.tsdb.v1.ReplicaStatusR\breplicas\x12.\n" +
+	"\x13reads_chunked_files\x18\x06 \x01(\bR\x11readsChunkedFiles\"\xfd\x03\n" +
 	"\rReplicaStatus\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +

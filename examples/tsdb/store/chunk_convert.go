@@ -1,0 +1,92 @@
+package store
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+)
+
+// IsChunked reports whether the replica's file has the format that release 04c172bf can't read.
+func (r *Replica) IsChunked() bool {
+	t := r.table.Load()
+	return t != nil && t.chunked
+}
+
+// ReadUnchunkedSnapshot is like ReadSnapshot for a chunked replica, and converts the copy for
+// release 04c172bf. It needs free disk space.
+func (r *Replica) ReadUnchunkedSnapshot(ctx context.Context, read func(io.Reader) error) error {
+	const keyAndIndexBytes = 256
+	rowBytes := uint64(keyAndIndexBytes + len(r.table.Load().names))
+	if err := r.store.folder.CheckRoomForCopy(2*r.Size() + r.State().Rows*rowBytes); err != nil {
+		return fmt.Errorf("convert region %s for a datanode that is not upgraded: %w", r.region, err)
+	}
+	path, err := r.Snapshot(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = os.Remove(path) }() // the next start deletes leftover files
+	if err := unchunkFile(ctx, path); err != nil {
+		return fmt.Errorf("convert region %s for a datanode that is not upgraded: %w", r.region, err)
+	}
+	return readFile(path, read)
+}
+
+func unchunkFile(ctx context.Context, path string) (err error) {
+	f, err := openFile(path, false)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, f.close()) }()
+	if _, err := f.writer.ExecContext(ctx, "PRAGMA journal_mode = OFF"); err != nil { // a failed copy is deleted
+		return err
+	}
+	tx, err := f.writer.BeginTx(context.WithoutCancel(ctx), nil)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = tx.Rollback() }() // does nothing after the commit
+	if err := unchunk(ctx, tx); err != nil {
+		return err
+	}
+	return tx.Commit()
+}
+
+// unchunk gives each column of the current schema an SQLite column.
+func unchunk(ctx context.Context, tx *sql.Tx) error {
+	meta, err := readMeta(ctx, tx)
+	if err != nil {
+		return err
+	}
+	d, err := parseDefinition(meta)
+	if err != nil {
+		return err
+	}
+	from, err := newTable(d, true)
+	if err != nil {
+		return err
+	}
+	to, err := newTable(from.definition, false)
+	if err != nil {
+		return err
+	}
+	if err := stopCapture(ctx, tx); err != nil {
+		return err
+	}
+	if err := execAll(ctx, tx, "DROP INDEX data_time", "ALTER TABLE data RENAME TO old_data", "ALTER TABLE undo RENAME TO old_undo"); err != nil {
+		return err
+	}
+	if err := to.save(ctx, tx); err != nil {
+		return err
+	}
+	values := make([]string, len(from.names))
+	for i := range values {
+		values[i] = from.valueSQL(i)
+	}
+	return execAll(ctx, tx,
+		"INSERT INTO data SELECT "+commaList(values)+" FROM chunks INDEXED BY chunks_key CROSS JOIN old_data ON chunk = id",
+		"INSERT INTO undo SELECT seq, "+commaList(values)+" FROM old_undo CROSS JOIN chunks ON id = chunk",
+		"DROP TABLE old_data", "DROP TABLE old_undo", "DROP TABLE chunks", "DROP TABLE emptied_chunks")
+}
