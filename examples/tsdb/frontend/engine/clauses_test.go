@@ -28,9 +28,6 @@ func TestClauses(t *testing.T) {
 		{"SELECT 'A' IN (SELECT host COLLATE utf8mb4_general_ci FROM m)", "1"},
 		{"SELECT id FROM m WHERE host = (SELECT UPPER(host) COLLATE utf8mb4_general_ci FROM m ORDER BY -id LIMIT 1)", "3"},
 		{"SELECT id FROM m WHERE host IN (SELECT 'B' COLLATE utf8mb4_general_ci)", "3"},
-		{"SHOW TABLES WHERE 1 IN (SELECT id FROM m)", "m"},
-		{"SHOW TABLES WHERE 4 IN (SELECT id FROM m)", ""},
-		{"SHOW VARIABLES WHERE Variable_name = (SELECT 'time_zone')", "time_zone|+00:00"},
 	})
 }
 

@@ -36,6 +36,8 @@ func (x *executor) Build(ctx *sql.Context, n sql.Node, outer sql.Row) (sql.RowIt
 		if joinAt(n) != nil {
 			return x.join(ctx, n, outer)
 		}
+	case *plan.JSONTable:
+		return &blockingIter{compute: func(ctx *sql.Context) ([]sql.Row, error) { return expr.JSONTableRows(ctx, n, outer) }}, nil
 	case *plan.Limit:
 		if top := withTopN(n.Child, n.Limit); top != nil && !n.CalcFoundRows {
 			return x.all.Build(ctx, plan.NewLimit(n.Limit, top), outer)

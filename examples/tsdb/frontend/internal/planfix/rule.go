@@ -129,7 +129,7 @@ func (r *rewriter) node(n sql.Node) sql.Node {
 	}
 	n = r.withChildren(n, each(n.Children(), r.node)...)
 	switch n.(type) {
-	case *plan.Set, *plan.Values, *plan.Filter, *plan.JSONTable:
+	case *plan.Set, *plan.Values, *plan.JSONTable:
 		with := n.(sql.Expressioner)
 		if rewritten, err := with.WithExpressions(each(with.Expressions(), r.expr)...); r.ok(err) {
 			return rewritten

@@ -54,6 +54,10 @@ func (r *rewriter) output(n sql.Node, items, results []sql.Expression, layout La
 	values, keys := results[:len(items)], results[len(items):]
 	project := func(n sql.Node) sql.Node {
 		for i, item := range items {
+			if c, ok := withoutAlias(item).(*expression.CollatedExpression); ok && is[*expression.GetField](values[i]) {
+				collation, _ := c.CollationCoercibility(nil) // it also binds the query around this one
+				values[i] = expression.NewCollatedExpression(values[i], collation)
+			}
 			if items[i] = values[i]; !is[*expression.GetField](item) || item != values[i] {
 				items[i] = r.named(transform.ExpressionToColumn(item, item.String()).Name, values[i])
 			}

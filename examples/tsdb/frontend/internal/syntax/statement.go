@@ -71,7 +71,9 @@ func (t translator) statement(stmt ast.Statement) ast.Statement {
 	case *ast.Show:
 		for _, f := range []*ast.ShowFilter{s.Filter, cmp.Or(s.ShowTablesOpt, &ast.ShowTablesOpt{}).Filter} {
 			if f != nil && f.Filter != nil {
-				f.Filter = t.condition(f.Filter)
+				if f.Filter = t.condition(f.Filter); len(t.subqueries) > 0 {
+					f.Filter = failing(expr.Refuse("a subquery in SHOW", "select from information_schema"))
+				}
 			}
 		}
 	}
@@ -165,21 +167,28 @@ func (t translator) subquery(s *ast.Subquery) *ast.Subquery {
 }
 
 func (t translator) tables(tables ...ast.TableExpr) (err error) {
-	for _, table := range tables {
-		err = cmp.Or(err, t.table(table))
+	for i := range tables {
+		err = cmp.Or(err, t.table(&tables[i]))
 	}
 	return err
 }
 
-func (t translator) table(table ast.TableExpr) error {
-	switch table := table.(type) {
+func (t translator) table(place *ast.TableExpr) error {
+	switch table := (*place).(type) {
+	case *ast.JSONTableExpr: // it may read the tables before it
+		table.Data = cast(t.expr(table.Data), "json", -1, 0)
+		rows := &ast.Select{SelectExprs: ast.SelectExprs{&ast.StarExpr{}}}
+		t.query(rows)
+		rows.From = ast.TableExprs{table}
+		*place = &ast.AliasedTableExpr{Expr: &ast.Subquery{Select: rows}, As: table.Alias, Lateral: true}
+		return nil
 	case *ast.ParenTableExpr:
 		return t.tables(table.Exprs...)
 	case *ast.JoinTableExpr:
 		if on := table.Condition.On; on != nil {
 			table.Condition.On = t.condition(on)
 		}
-		return t.tables(table.LeftExpr, table.RightExpr)
+		return cmp.Or(t.table(&table.LeftExpr), t.table(&table.RightExpr))
 	case *ast.AliasedTableExpr:
 		switch source := table.Expr.(type) {
 		case *ast.Subquery:
@@ -193,5 +202,5 @@ func (t translator) table(table ast.TableExpr) error {
 		}
 		return nil
 	}
-	return expr.Refuse("a table function", "use JSON_EXTRACT or a subquery")
+	return expr.Refuse("a table function", "use JSON_TABLE or a subquery")
 }
