@@ -1,6 +1,9 @@
 package cluster
 
-import "testing"
+import (
+	"errors"
+	"testing"
+)
 
 // TestMemoryForWrites checks that large writes leave memory for small ones, and that a huge write
 // doesn't keep out all others.
@@ -12,6 +15,9 @@ func TestMemoryForWrites(t *testing.T) {
 			t.Fatalf("a write of %d bytes: %v", huge.bytes, err)
 		}
 	}
+	if err := huge.Grow(1); !errors.Is(err, ErrWriteTooLarge) {
+		t.Errorf("a write above the limit: %v", err)
+	}
 	var all []*Reservation
 	take := func(size int) (n int) {
 		for ; ; n++ {
@@ -22,8 +28,8 @@ func TestMemoryForWrites(t *testing.T) {
 			}
 		}
 	}
-	if n := take(32 << 20); n != 2 {
-		t.Errorf("%d large writes fit beside a huge one, want 2", n)
+	if n := take(32 << 20); n != 1 {
+		t.Errorf("%d large writes fit beside a huge one, want 1", n)
 	}
 	if n := take(100 << 10); n < 300 {
 		t.Errorf("%d small writes fit beside large ones, want 300 at least", n)

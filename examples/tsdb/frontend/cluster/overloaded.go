@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/client"
 )
 
 // OverloadedError means that a write was refused and nothing was stored. It wraps
@@ -53,13 +52,15 @@ func (c *Cluster) Busy(bytes int) bool { return c.admission.isAnyQueueFull(bytes
 // Overloaded returns OverloadedError if a full region queue would reject a write. bytes is the
 // write's total size, and sample is a subset of its rows, used to find the affected regions.
 func (c *Cluster) Overloaded(ctx context.Context, bytes int, sample ...Insert) error {
-	rows := 0
-	unsplit := make([]client.Insert, len(sample))
-	for i, in := range sample {
-		rows += len(in.Rows)
-		unsplit[i] = newTableWrite(c, in).allRoutingKeys()
+	ws, err := c.newTableWrites(sample)
+	if err != nil {
+		return nil // the write itself reports the error
 	}
-	groups, err := c.routes.SplitInsert(ctx, unsplit)
+	rows := 0
+	for _, w := range ws {
+		rows += w.rows.Len()
+	}
+	groups, err := splitAll(ctx, ws)
 	if err != nil {
 		return nil // the write itself reports the error
 	}

@@ -23,7 +23,11 @@ const (
 	maxQueueTime = 3 * time.Second
 	// maxQueuedRowBytes limits the row data queued for one region, so that one region can't use the
 	// whole memory budget. Small writes are exempt.
-	maxQueuedRowBytes = writeMemoryLimit / 2
+	maxQueuedRowBytes = 64 << 20
+	// maxTicketBytes caps how much of one write counts in a queue, so that a huge write can't block
+	// all others. smallTicketBytes is the size up to which a write counts as small.
+	maxTicketBytes   = maxQueuedRowBytes / 2
+	smallTicketBytes = 1 << 20
 	// rateSampleInterval is the minimum interval over which a region's throughput is measured.
 	rateSampleInterval = time.Second
 	// initialBytesPerSecond is the throughput assumed before the first measurement, and
@@ -103,7 +107,7 @@ func (q *regionQueue) backlogLimit() float64 {
 
 // isFull reports whether the queue has no room for p.
 func (q *regionQueue) isFull(p *admissionTicket) bool {
-	return float64(q.backlogBytes) > q.backlogLimit() || p.rowBytes > smallReservationBytes && q.rowBytes+p.rowBytes > maxQueuedRowBytes
+	return float64(q.backlogBytes) > q.backlogLimit() || p.rowBytes > smallTicketBytes && q.rowBytes+p.rowBytes > maxQueuedRowBytes
 }
 
 // canAdmit reports whether p can be admitted, either into the queue or by bypassing it.
@@ -205,7 +209,7 @@ func (q *regionQueue) retryAfter(p *admissionTicket, now time.Time) time.Duratio
 		q.lastRetryAt = latest
 	}
 	after := max(time.Second, q.lastRetryAt.Sub(now))
-	if p.rowBytes > smallReservationBytes {
+	if p.rowBytes > smallTicketBytes {
 		after = max(after, timeFor(q.rowBytes+p.rowBytes-maxQueuedRowBytes))
 	}
 	return min(after, maxRetryAfter)

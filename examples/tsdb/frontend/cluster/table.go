@@ -1,10 +1,12 @@
 package cluster
 
 import (
+	"context"
 	"slices"
 	"strings"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/sparse"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -48,6 +50,22 @@ type Insert struct {
 	Rows  [][]any
 	// Merge makes a NULL keep the value of the stored row. It needs Table.MergesPoints.
 	Merge bool
+	// sparse, if not nil, has the rows in place of Rows.
+	sparse *sparse.Rows
+}
+
+// RowWriter stores rows, as Cluster does.
+type RowWriter interface {
+	Write(ctx context.Context, inserts ...Insert) error
+}
+
+// InsertFor returns an Insert of rows for w. Only a Cluster reads sparse rows, so other writers get
+// them in Insert.Rows.
+func InsertFor(w RowWriter, t *Table, rows *sparse.Rows) Insert {
+	if _, ok := w.(*Cluster); ok {
+		return Insert{Table: t, sparse: rows}
+	}
+	return Insert{Table: t, Rows: rows.Dense()}
 }
 
 // Condition is a filter on the stored values of one column.

@@ -13,7 +13,7 @@ const requestOverheadBytes = 128
 // admissionTicket represents an admitted write in one region's queue.
 type admissionTicket struct {
 	queue *regionQueue
-	// rowBytes is the size of the write's rows for this region, capped at maxReservationBytes.
+	// rowBytes is the size of the write's rows for this region, capped at maxTicketBytes.
 	// requestBytes is the size of the write's largest request.
 	rowBytes, requestBytes int
 	// bypassesQueue is true for a small write that is sent without waiting in the queue.
@@ -23,7 +23,7 @@ type admissionTicket struct {
 }
 
 func newTicket(q *regionQueue, rows int) *admissionTicket {
-	return &admissionTicket{queue: q, rowBytes: min(rows, maxReservationBytes), requestBytes: min(rows, chunkBytes) + requestOverheadBytes}
+	return &admissionTicket{queue: q, rowBytes: min(rows, maxTicketBytes), requestBytes: min(rows, chunkBytes) + requestOverheadBytes}
 }
 
 // release removes the ticket from its queue. The write must have no request in progress.

@@ -10,13 +10,13 @@ import (
 
 	"github.com/google/uuid"
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/metasrv/metasrv/client"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/router/partition"
 
-	"github.com/metasrv/metasrv/examples/tsdb/batch"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/column"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/sparse"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	"github.com/metasrv/metasrv/examples/tsdb/routing"
 )
@@ -25,9 +25,8 @@ const (
 	// writeConcurrency is the maximum number of regions that one write contacts in parallel. It is
 	// high, so that a write waits for all regions of a failed node at once.
 	writeConcurrency = 512
-	// chunkBytes and chunkRows limit the size of one request to a datanode.
-	chunkBytes = 2 << 20
-	chunkRows  = 10_000
+	// chunkBytes limits the size of one request to a datanode.
+	chunkBytes = sparse.BatchBytes
 	// failuresPerRouteRefresh is the number of transient write failures after which the route is
 	// refreshed, even though no datanode rejected it.
 	failuresPerRouteRefresh = 3
@@ -43,30 +42,36 @@ const (
 // At the limit of a table, Write returns a client.ThrottledError and stores nothing. Once some rows
 // are stored, the others wait for the limit. If they time out, the error is also ErrPartlyStored.
 func (c *Cluster) Write(ctx context.Context, inserts ...Insert) error {
-	ws := make([]*tableWrite, len(inserts))
-	unsplit := make([]client.Insert, len(inserts))
-	for i, in := range inserts {
-		if err := c.writeGate.check(in.Table.Name); err != nil {
-			c.cfg.Limiter.CountRefusedWrite(in.Table.ID, approxRowsSize(in.Rows))
-			return err
-		}
-		ws[i] = newTableWrite(c, in)
-		unsplit[i] = ws[i].allRoutingKeys()
-	}
-	groups, err := c.splitByRegionThrottled(ctx, ws, unsplit)
+	ws, err := c.newTableWrites(inserts)
 	if err != nil {
 		return err
 	}
-	demands := make([]regionWriteSize, len(groups))
+	for _, w := range ws {
+		if err := c.writeGate.check(w.in.Table.Name); err != nil {
+			c.cfg.Limiter.CountRefusedWrite(w.in.Table.ID, w.rows.PayloadBytes())
+			return err
+		}
+	}
+	groups, err := c.splitByRegionThrottled(ctx, ws)
+	if err != nil {
+		return err
+	}
+	demands, memory, totalMemory := make([]regionWriteSize, len(groups)), make([]int, len(groups)), 0
 	for i, g := range groups {
-		demands[i] = ws[g.Insert].sizeForRegion(&g)
+		demands[i], memory[i] = ws[g.Insert].sizeForRegion(&g), ws[g.Insert].rows.BatchMemory(len(g.Rows))
+		totalMemory += memory[i]
+	}
+	reservation := c.Reserve()
+	defer reservation.Release()
+	if err := reservation.Grow(min(totalMemory, maxSendingBytes)); err != nil {
+		return err
 	}
 	tickets, err := c.admission.admit(demands...)
 	if err != nil {
 		return err
 	}
 	refusals := make([]error, len(groups))
-	err = inParallel(ctx, len(groups), func(ctx context.Context, i int) error {
+	err = inParallel(ctx, memory, func(ctx context.Context, i int) error {
 		defer tickets[i].release()
 		w := *ws[groups[i].Insert]
 		w.mayBeRefused = true
@@ -80,7 +85,7 @@ func (c *Cluster) Write(ctx context.Context, inserts ...Insert) error {
 	if refusal := cmp.Or(refusals...); err != nil || refusal == nil || !slices.Contains(refusals, nil) {
 		return cmp.Or(err, refusal)
 	}
-	return inParallel(ctx, len(groups), func(ctx context.Context, i int) error {
+	return inParallel(ctx, memory, func(ctx context.Context, i int) error {
 		if refusals[i] == nil {
 			return nil
 		}
@@ -90,25 +95,28 @@ func (c *Cluster) Write(ctx context.Context, inserts ...Insert) error {
 	})
 }
 
-// inParallel calls write with the numbers below n. The first error cancels the other calls.
-func inParallel(ctx context.Context, n int, write func(ctx context.Context, i int) error) error {
+// inParallel calls write with each index of memory, which has the bytes that the call needs.
+// Concurrent calls need at most maxSendingBytes. The first error cancels the other calls.
+func inParallel(ctx context.Context, memory []int, write func(ctx context.Context, i int) error) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(writeConcurrency)
-	for i := range n {
-		g.Go(func() error { return write(ctx, i) })
+	sending := semaphore.NewWeighted(maxSendingBytes)
+	for i, bytes := range memory {
+		g.Go(func() error {
+			if sending.Acquire(ctx, int64(bytes)) == nil {
+				defer sending.Release(int64(bytes))
+			}
+			return write(ctx, i) // also if ctx is cancelled, so that write can clean up
+		})
 	}
 	return g.Wait()
 }
 
 // tableWrite holds the state of one Insert while it is being written.
 type tableWrite struct {
-	c  *Cluster
-	in Insert
-	// avgRowBytes is the average size of a row in bytes.
-	avgRowBytes int
-	// keys holds each row converted to partition values, for routing it to a region.
-	keys    [][]partition.Value
-	columns []string
+	c    *Cluster
+	in   Insert
+	rows *sparse.Rows
 	// earlierIDs has the write ids under which the rows were sent to regions that were replaced.
 	// The new regions inherit write ids, so they recognize rows that they have already.
 	earlierIDs [][]byte
@@ -118,62 +126,44 @@ type tableWrite struct {
 	mayBeRefused bool
 }
 
-func newTableWrite(c *Cluster, in Insert) *tableWrite {
-	w := &tableWrite{c: c, in: in, avgRowBytes: approxRowsSize(in.Rows) / max(1, len(in.Rows)), keys: make([][]partition.Value, len(in.Rows))}
-	for _, col := range in.Table.Schema.GetColumns() {
-		w.columns = append(w.columns, col.GetName())
-	}
-	for i, row := range in.Rows {
-		w.keys[i] = make([]partition.Value, len(row))
-		for j, v := range row {
-			w.keys[i][j] = column.ToPartitionValue(v)
+func (c *Cluster) newTableWrites(inserts []Insert) (ws []*tableWrite, err error) {
+	for _, in := range inserts {
+		w := &tableWrite{c: c, in: in, rows: in.sparse}
+		if w.rows == nil {
+			w.rows = sparse.New(in.Table.Schema)
 		}
+		var row sparse.Row
+		for _, values := range in.Rows {
+			if row, err = w.rows.FromDense(values, row); err != nil {
+				return nil, fmt.Errorf("table %s: %w", in.Table.Name, err)
+			}
+			if w.rows.Put(row, in.Merge); w.rows.MemoryBytes() > sparse.MaxMemoryBytes {
+				return nil, ErrWriteTooLarge
+			}
+		}
+		ws = append(ws, w)
 	}
-	return w
-}
-
-func (w *tableWrite) allRoutingKeys() client.Insert {
-	return client.Insert{Table: w.in.Table.Name, Columns: w.columns, Rows: w.keys}
-}
-
-func (w *tableWrite) routingKeysFor(rows []int) client.Insert {
-	keys := make([][]partition.Value, len(rows))
-	for i, r := range rows {
-		keys[i] = w.keys[r]
-	}
-	return client.Insert{Table: w.in.Table.Name, Columns: w.columns, Rows: keys}
+	return ws, nil
 }
 
 // sizeForRegion returns g's region and the estimated size of g's rows, for admission control.
 func (w *tableWrite) sizeForRegion(g *client.WriteGroup) regionWriteSize {
-	return regionWriteSize{g.Region.ID, w.avgRowBytes * len(g.Rows)}
+	return regionWriteSize{g.Region.ID, w.rows.PayloadBytes() / w.rows.Len() * len(g.Rows)}
 }
 
-// writeRegion writes one region's rows in sequential chunks. It preserves their order, so that the
-// last row with a given primary key wins.
+// writeRegion writes one region's rows in sequential chunks.
 func (w *tableWrite) writeRegion(ctx context.Context, g *client.WriteGroup, p *admissionTicket) error {
-	b := batch.New(w.in.Table.Schema.GetColumns())
-	var chunk []int
-	flush := func() error {
-		if len(chunk) == 0 {
-			return nil
-		}
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	for indexes, rows := range w.rows.Batches(g.Rows) {
 		part := *g
-		part.Rows, chunk = chunk, nil
-		return w.writeChunk(ctx, &part, p, b.Take(), newWriteID())
-	}
-	for _, i := range g.Rows {
-		if err := b.Append(toBatchRow(w.in.Rows[i])); err != nil {
-			return fmt.Errorf("table %s: %w", w.in.Table.Name, err)
-		}
-		chunk = append(chunk, i)
-		if b.Bytes() >= chunkBytes || len(chunk) >= chunkRows {
-			if err := flush(); err != nil {
-				return err
-			}
+		part.Rows = indexes
+		if err := w.writeChunk(ctx, &part, p, rows, newWriteID()); err != nil {
+			return err
 		}
 	}
-	return flush()
+	return nil
 }
 
 // newWriteID returns a new write id. The ids are roughly ordered by time, so datanodes append them
@@ -238,7 +228,7 @@ func (w *tableWrite) writeChunk(ctx context.Context, g *client.WriteGroup, p *ad
 		if w.c.sleepUnlessRouteChanges(ctx, max(retryDelay(err), retryBackoff(attempt)), g.Route) != nil {
 			return attempts.finalError(nil)
 		}
-		groups, splitErr := w.c.splitByRegion(ctx, []client.Insert{w.routingKeysFor(g.Rows)})
+		groups, splitErr := retrySplit(ctx, func() ([]client.WriteGroup, error) { return w.split(ctx, slices.Values(g.Rows)) })
 		switch {
 		case isExpired(ctx): // report the timeout, not the splitErr that it caused
 			return attempts.finalError(nil)
@@ -249,12 +239,11 @@ func (w *tableWrite) writeChunk(ctx context.Context, g *client.WriteGroup, p *ad
 			request.End()
 			rerouted := *w
 			rerouted.earlierIDs, rerouted.mayBeStored = append(slices.Clip(w.earlierIDs), id), attempts.mayBeStored
-			return rerouted.writeReroutedRows(parent, g, groups)
+			return rerouted.writeReroutedRows(parent, groups)
 		case !overloaded:
 			p.recordUnavailable()
 		}
 		again := groups[0]
-		again.Rows = g.Rows
 		if again.Region.LeaderEpoch != g.Region.LeaderEpoch {
 			attempt = 0 // start again with short pauses for the new region leader
 		}
@@ -284,13 +273,9 @@ func newerRouteVersion(invalid *routing.InvalidRouteError, r *client.TableRoute)
 	return 0
 }
 
-// writeReroutedRows writes the rows of a replaced region, each part with a new id. The row
-// indexes in groups refer to original.Rows.
-func (w *tableWrite) writeReroutedRows(ctx context.Context, original *client.WriteGroup, groups []client.WriteGroup) error {
+// writeReroutedRows writes the rows of a replaced region, each part with a new id.
+func (w *tableWrite) writeReroutedRows(ctx context.Context, groups []client.WriteGroup) error {
 	for _, g := range groups {
-		for k, i := range g.Rows {
-			g.Rows[k] = original.Rows[i]
-		}
 		p := w.c.admission.forceAdmit(w.sizeForRegion(&g))
 		err := w.writeRegion(ctx, &g, p)
 		p.release()
@@ -315,18 +300,6 @@ func (w *tableWrite) send(ctx context.Context, g *client.WriteGroup, rows *tsdbp
 		return errLeaderChanged
 	}
 	return err
-}
-
-// toBatchRow converts row from the value types of package column to those of package batch.
-func toBatchRow(row []any) []any {
-	wire := make([]any, len(row))
-	for i, v := range row {
-		if ts, ok := v.(column.Timestamp); ok {
-			v = int64(ts)
-		}
-		wire[i] = v
-	}
-	return wire
 }
 
 // fromBatchValue converts v from the value types of package batch to those of package column.

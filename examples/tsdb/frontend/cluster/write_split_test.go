@@ -66,11 +66,14 @@ func TestWritesWaitForALeader(t *testing.T) {
 					Table: &Table{ID: 1024, Name: c.Name("public", "t"), Schema: &metasrvpb.TableSchema{Columns: keyAndValue}},
 					Rows:  [][]any{{"key", strings.Repeat("x", 1<<20)}},
 				}
+				ws, err := c.newTableWrites([]Insert{in})
+				if err != nil {
+					t.Fatal(err)
+				}
 				outcomes := make(chan error, writes)
 				for range writes {
 					go func() {
-						w := newTableWrite(c, in)
-						groups, err := c.splitByRegionThrottled(t.Context(), []*tableWrite{w}, []client.Insert{w.routingKeysFor([]int{0})})
+						groups, err := c.splitByRegionThrottled(t.Context(), ws)
 						if err == nil && (len(groups) != 1 || !groups[0].Region.HasLeader()) {
 							t.Errorf("groups without a leader: %v", groups)
 						}

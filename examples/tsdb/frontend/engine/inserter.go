@@ -1,17 +1,15 @@
 package engine
 
 import (
-	"fmt"
+	"errors"
 
 	"github.com/dolthub/go-mysql-server/sql"
 	"github.com/dolthub/vitess/go/mysql"
 
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/column"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/sparse"
 )
-
-// maxStatementBytes limits the size of the rows that one statement may write.
-const maxStatementBytes = 256 << 20
 
 // Inserter implements sql.InsertableTable.
 func (t *table) Inserter(*sql.Context) sql.RowInserter { return t.newInserter(false) }
@@ -20,13 +18,7 @@ func (t *table) Inserter(*sql.Context) sql.RowInserter { return t.newInserter(fa
 func (t *table) Replacer(*sql.Context) sql.RowReplacer { return t.newInserter(true) }
 
 func (t *table) newInserter(replace bool) *inserter {
-	in := &inserter{table: t, replace: replace, reservation: t.store.Reserve()}
-	for _, k := range t.t.Schema.GetPrimaryKey() {
-		if _, i := t.t.Column(k); i >= 0 {
-			in.keyColumns = append(in.keyColumns, i)
-		}
-	}
-	return in
+	return &inserter{table: t, replace: replace, rows: sparse.New(t.t.Schema), reservation: t.store.Reserve()}
 }
 
 // inserter collects the rows of a statement and writes them when the statement is complete. New
@@ -35,11 +27,7 @@ func (t *table) newInserter(replace bool) *inserter {
 type inserter struct {
 	table   *table
 	replace bool
-	// keyColumns lists the indexes of the primary key columns.
-	keyColumns    []int
-	rowIndexByKey map[string]int
-	rows          [][]any
-	size          int
+	rows    *sparse.Rows
 	// reservation is the buffered rows' share of the frontend's memory budget.
 	reservation *cluster.Reservation
 }
@@ -56,10 +44,10 @@ func (in *inserter) DiscardChanges(*sql.Context, error) error {
 // StatementComplete implements sql.EditOpenerCloser.
 func (in *inserter) StatementComplete(ctx *sql.Context) error {
 	defer in.reset()
-	if len(in.rows) == 0 {
+	if in.rows.Len() == 0 {
 		return nil
 	}
-	err := in.table.store.Write(ctx, cluster.Insert{Table: in.table.t, Rows: in.rows})
+	err := in.table.store.Write(ctx, cluster.InsertFor(in.table.store, in.table.t, in.rows))
 	if !cluster.StoredNothing(err) {
 		markSessionWritten(ctx)
 	}
@@ -67,69 +55,33 @@ func (in *inserter) StatementComplete(ctx *sql.Context) error {
 }
 
 func (in *inserter) reset() {
-	in.rowIndexByKey, in.rows, in.size = map[string]int{}, nil, 0
+	in.rows = sparse.New(in.table.t.Schema)
 	in.reservation.Release()
 }
 
 // Insert implements sql.RowInserter.
 func (in *inserter) Insert(ctx *sql.Context, row sql.Row) error {
-	stored, before := make([]any, len(row)), in.size
+	stored, before := make([]any, len(row)), in.rows.MemoryBytes()
 	for i, c := range in.table.columns {
 		v, err := column.Encode(ctx, c.GetType(), row[i])
 		if err != nil {
 			return sqlError(erDataOutOfRange, "22003", "column %s: %s", c.GetName(), err)
 		}
 		stored[i] = v
-		in.size += approxValueSize(v)
 	}
-	if in.size > maxStatementBytes {
-		return sqlError(mysql.ERNetPacketTooLarge, "08S01",
-			"the statement writes more than %d bytes: split it", maxStatementBytes)
-	}
-	if err := in.reservation.Grow(in.size - before); err != nil {
+	cells, err := in.rows.FromDense(stored, nil)
+	if err != nil {
 		return toMySQLError(err)
 	}
-	return in.add(stored)
-}
-
-func (in *inserter) add(row []any) error {
-	if len(in.keyColumns) == 0 {
-		in.rows = append(in.rows, row)
-		return nil
-	}
-	key := encodePrimaryKey(row, in.keyColumns)
-	at, twice := in.rowIndexByKey[key]
-	switch {
-	case twice && !in.replace:
+	if in.rows.Put(cells, false) && !in.replace {
 		return sqlError(mysql.ERDupEntry, "23000",
-			"two rows of the statement have the same primary key, the second is row %d: use REPLACE to keep the last", len(in.rows)+1)
-	case twice:
-		in.rows[at] = row
-	default:
-		in.rowIndexByKey[key] = len(in.rows)
-		in.rows = append(in.rows, row)
+			"two rows of the statement have the same primary key, the second is row %d: use REPLACE to keep the last", in.rows.Len()+1)
 	}
-	return nil
-}
-
-func encodePrimaryKey(row []any, key []int) string {
-	var b []byte
-	for _, i := range key {
-		s := fmt.Sprint(row[i])
-		b = fmt.Appendf(b, "%d:%s", len(s), s)
+	err = in.reservation.Grow(in.rows.MemoryBytes() - before)
+	if errors.Is(err, cluster.ErrWriteTooLarge) {
+		return sqlError(mysql.ERNetPacketTooLarge, "08S01", "%s: split the statement", err)
 	}
-	return string(b)
-}
-
-func approxValueSize(v any) int {
-	const word = 16
-	switch s := v.(type) {
-	case string:
-		return word + len(s)
-	case []byte:
-		return word + len(s)
-	}
-	return word
+	return toMySQLError(err)
 }
 
 // Delete implements sql.RowDeleter, which REPLACE requires. It is never called, because REPLACE

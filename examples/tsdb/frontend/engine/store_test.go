@@ -186,7 +186,7 @@ func (t *memoryTable) put(row []any) {
 		key = append(key, i)
 	}
 	for i, r := range t.rows {
-		if len(key) > 0 && encodePrimaryKey(r, key) == encodePrimaryKey(row, key) {
+		if len(key) > 0 && !slices.ContainsFunc(key, func(k int) bool { return column.ToPartitionValue(r[k]) != column.ToPartitionValue(row[k]) }) {
 			t.rows[i] = row
 			return
 		}

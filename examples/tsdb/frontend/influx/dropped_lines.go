@@ -1,10 +1,13 @@
 package influx
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 	"strings"
+
+	"github.com/influxdata/line-protocol/v2/lineprotocol"
 
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/ingest"
 )
@@ -12,45 +15,39 @@ import (
 // maxReportedLines is the maximum number of skipped lines listed in an error response.
 const maxReportedLines = 3
 
-// lineError is an error together with its line number in the request body.
-type lineError struct {
-	line int
-	err  error
-}
-
-// Error implements error.
-func (e *lineError) Error() string { return fmt.Sprintf("line %d: %s", e.line, e.err) }
-
-// Unwrap returns the error without the line number.
-func (e *lineError) Unwrap() error { return e.err }
-
-// droppedLines collects the errors of the request's lines that can't be stored.
+// droppedLines counts the lines of a request that can't be stored, and keeps the first reasons.
 type droppedLines struct {
-	lines []*lineError
-	// validRows is the number of rows produced by the valid lines.
-	validRows int
+	count, firstLine int
+	reasons          []string
 }
 
-// add records that a line can't be stored because of err.
-func (d *droppedLines) add(line int, err error) { d.lines = append(d.lines, &lineError{line, err}) }
+// add records that a line can't be stored because of err. The reason quotes text, unless it is nil.
+func (d *droppedLines) add(line int, text []byte, err error) {
+	if d.count++; d.count > maxReportedLines {
+		return
+	}
+	if decoding, ok := errors.AsType[*lineprotocol.DecodeError](err); ok {
+		err = fmt.Errorf("at column %d: %w", decoding.Column, decoding.Err)
+	}
+	if text != nil {
+		err = fmt.Errorf("%s: %w", quoteLine(text), err)
+	}
+	d.firstLine, d.reasons = cmp.Or(d.firstLine, line), append(d.reasons, fmt.Sprintf("line %d: %.2000s", line, err))
+}
 
 // err returns the error for the client, or nil if no line was dropped. The message mimics
 // InfluxDB's, because Telegraf matches on it to avoid resending the valid lines.
-func (d *droppedLines) err() error {
-	if len(d.lines) == 0 {
+func (d *droppedLines) err(storedRows int) error {
+	if d.count == 0 {
 		return nil
 	}
-	slices.SortFunc(d.lines, func(a, b *lineError) int { return a.line - b.line })
-	var named []string
-	for _, l := range d.lines[:min(maxReportedLines, len(d.lines))] {
-		named = append(named, l.Error())
+	reasons := strings.Join(d.reasons, "; ")
+	if more := d.count - len(d.reasons); more > 0 {
+		reasons += fmt.Sprintf("; %d more", more)
 	}
-	if more := len(d.lines) - len(named); more > 0 {
-		named = append(named, fmt.Sprintf("%d more", more))
+	text := fmt.Sprintf("partial write: %s dropped=%d", reasons, d.count)
+	if storedRows == 0 {
+		text = "unable to parse: " + reasons
 	}
-	text := fmt.Sprintf("partial write: %s dropped=%d", strings.Join(named, "; "), len(d.lines))
-	if d.validRows == 0 {
-		text = "unable to parse: " + strings.Join(named, "; ")
-	}
-	return &ingest.RequestError{Status: http.StatusBadRequest, Text: text, Line: d.lines[0].line}
+	return &ingest.RequestError{Status: http.StatusBadRequest, Text: text, Line: d.firstLine}
 }

@@ -1,41 +1,73 @@
 package influx
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"math"
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/influxdata/line-protocol/v2/lineprotocol"
 
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/points"
 )
 
 // point is one line of line protocol. Its Number is the number of the line.
 type point = points.Point
 
-// parse parses body as line protocol. It returns the valid points and the errors of the invalid
-// lines.
-func parse(body []byte, unit precision, now time.Time) ([]point, *droppedLines) {
-	var points []point
-	dropped := &droppedLines{}
-	for line, text := range logicalLines(body) {
-		p, err := parseLine(escapeLiteralBackslashes(text), unit, now)
-		p.Number = line
-		if err != nil {
-			if d, ok := errors.AsType[*lineprotocol.DecodeError](err); ok {
-				err = fmt.Errorf("at column %d: %w", d.Column, d.Err)
+const (
+	// longLineBytes limits a line without its string values, because the decoder's errors quote
+	// whole tokens.
+	longLineBytes = 2 << 20
+	// sampledLineBytes is the length of the longest line that parseSample parses.
+	sampledLineBytes = 64 << 10
+	// lineCopies is how many times its own size a line needs while it is decoded.
+	lineCopies = 4
+)
+
+// source is a body of line protocol. It implements points.Source.
+type source struct {
+	body []byte
+	unit precision
+	now  time.Time
+	// reservation includes the memory for decoding a line of longestLine bytes.
+	reservation *cluster.Reservation
+	longestLine int
+	// parsed is called after each pass over the body.
+	parsed  func()
+	dropped droppedLines
+}
+
+// Each implements points.Source. It drops invalid lines.
+func (s *source) Each(visit func(point) error) error {
+	defer s.parsed()
+	s.dropped = droppedLines{}
+	var buffer []points.Value
+	for number, text := range logicalLines(s.body) {
+		if len(text) > s.longestLine {
+			if err := s.reservation.Grow(lineCopies * (len(text) - s.longestLine)); err != nil {
+				return err
 			}
-			dropped.add(line, fmt.Errorf("%s: %w", quoteLine(text), err))
+			s.longestLine = len(text)
+		}
+		p, err := parseLine(text, s.unit, s.now, buffer)
+		if err != nil {
+			s.dropped.add(number, text, err)
 			continue
 		}
-		points = append(points, p)
+		p.Number, buffer = number, p.Values
+		if err := visit(p); err != nil {
+			return err
+		}
 	}
-	return points, dropped
+	return nil
 }
+
+// Refuse implements points.Source.
+func (s *source) Refuse(p point, err error) { s.dropped.add(p.Number, nil, err) }
 
 // parseSample returns a sample of the points in body. It divides body into equal parts, and parses
 // the line in the middle of each. A long line may be returned more than once. Invalid lines are
@@ -51,7 +83,10 @@ func parseSample(body []byte, unit precision, now time.Time, parts int) []point 
 		if end += len(text) + 1; end <= middle() {
 			continue
 		}
-		p, err := parseLine(escapeLiteralBackslashes(text), unit, now)
+		if len(text) > sampledLineBytes {
+			text = nil
+		}
+		p, err := parseLine(text, unit, now, nil)
 		for ; part < parts && end > middle(); part++ {
 			if err == nil {
 				points = append(points, p)
@@ -72,78 +107,25 @@ func quoteLine(line []byte) string {
 	return strconv.Quote(strings.ToValidUTF8(string(line[:maxQuotedBytes]), "") + "…")
 }
 
-// logicalLines iterates over the lines of body with their 1-based line numbers, skipping blank
-// lines and comments. A newline inside a quoted string doesn't end the line.
-func logicalLines(body []byte) func(yield func(int, []byte) bool) {
-	return func(yield func(int, []byte) bool) {
-		for line := 1; len(body) > 0; {
-			n := firstLineLength(body)
-			text := body[:n]
-			trimmed := bytes.TrimLeft(bytes.TrimRight(text, "\r\n"), " \t\r")
-			if len(trimmed) > 0 && trimmed[0] != '#' && !yield(line, trimmed) {
-				return
-			}
-			line += bytes.Count(text, []byte{'\n'})
-			body = body[n:]
-		}
+// checkLongLine refuses a line for which the decoder could build a huge error.
+func checkLongLine(text []byte) error {
+	if len(text) <= longLineBytes {
+		return nil
 	}
+	outside := len(text)
+	scanPoint(text, func(start, end int) { outside -= end - start })
+	if outside > longLineBytes || !utf8.Valid(text) {
+		return fmt.Errorf("the line has more than %d bytes besides its strings, or is not UTF-8", longLineBytes)
+	}
+	return nil
 }
 
-// firstLineLength returns the length of the first line, including its line break.
-func firstLineLength(body []byte) int {
-	inFields, inString, comment := false, false, len(bytes.TrimLeft(body, " \t\r")) > 0 &&
-		bytes.TrimLeft(body, " \t\r")[0] == '#'
-	seen := false // whether the line has a character other than white space
-	for i := 0; i < len(body); i++ {
-		switch c := body[i]; {
-		case c == '\n' && !inString:
-			return i + 1
-		case comment:
-		case c == '\\':
-			i++
-			if i < len(body) && body[i] == '\n' && !inString {
-				return i + 1
-			}
-			seen = true
-		case c == ' ' && seen && !inString:
-			inFields = true
-		case c == '"' && inFields:
-			inString = !inString
-		case c != ' ' && c != '\t' && c != '\r':
-			seen = true
-		}
+// parseLine parses a point. It reuses the memory of buffer for the values.
+func parseLine(text []byte, unit precision, now time.Time, buffer []points.Value) (point, error) {
+	if err := checkLongLine(text); err != nil {
+		return point{}, err
 	}
-	return len(body)
-}
-
-// escapeLiteralBackslashes escapes literal backslashes in string fields. InfluxDB recognizes only
-// \" and \\ as escapes, but the lineprotocol decoder would also interpret \n, \r and \t.
-func escapeLiteralBackslashes(line []byte) []byte {
-	if !bytes.ContainsRune(line, '\\') {
-		return line
-	}
-	kept := make([]byte, 0, len(line)+8)
-	inFields, inString := false, false
-	for i := 0; i < len(line); i++ {
-		switch c := line[i]; {
-		case c == '\\' && i+1 < len(line):
-			i++
-			if inString && line[i] != '"' && line[i] != '\\' {
-				kept = append(kept, '\\')
-			}
-			kept = append(kept, c)
-		case c == ' ' && !inString:
-			inFields = true
-		case c == '"' && inFields:
-			inString = !inString
-		}
-		kept = append(kept, line[i])
-	}
-	return kept
-}
-
-func parseLine(text []byte, unit precision, now time.Time) (point, error) {
-	d := lineprotocol.NewDecoderWithBytes(text)
+	d := lineprotocol.NewDecoderWithBytes(escapeLiteralBackslashes(text))
 	if !d.Next() {
 		return point{}, errors.New("no point")
 	}
@@ -151,7 +133,7 @@ func parseLine(text []byte, unit precision, now time.Time) (point, error) {
 	if err != nil {
 		return point{}, err
 	}
-	p := point{Table: string(m)}
+	p, indexByName := point{Table: string(m), Values: buffer[:0]}, map[string]int{}
 	for {
 		key, text, err := d.NextTag()
 		if err != nil {
@@ -160,7 +142,9 @@ func parseLine(text []byte, unit precision, now time.Time) (point, error) {
 		if key == nil {
 			break
 		}
-		p.Values = append(p.Values, points.Value{Name: string(key), IsTag: true, Value: string(text)})
+		if err := addValue(&p, indexByName, points.Value{Name: string(key), IsTag: true, Value: string(text)}); err != nil {
+			return point{}, err
+		}
 	}
 	for {
 		key, field, err := d.NextField()
@@ -170,7 +154,9 @@ func parseLine(text []byte, unit precision, now time.Time) (point, error) {
 		if key == nil {
 			break
 		}
-		p.Values = append(p.Values, points.Value{Name: string(key), Value: field.Interface()})
+		if err := addValue(&p, indexByName, points.Value{Name: string(key), Value: field.Interface()}); err != nil {
+			return point{}, err
+		}
 	}
 	if p.Time, err = unit.decodeTime(d, now); err != nil {
 		return point{}, err
@@ -178,8 +164,7 @@ func parseLine(text []byte, unit precision, now time.Time) (point, error) {
 	if d.Next() {
 		return point{}, errors.New("more than one point")
 	}
-	err = dedupeFields(&p)
-	return p, err
+	return p, nil
 }
 
 // decodeTime decodes the timestamp of d's current point. A missing timestamp defaults to now.
@@ -198,24 +183,21 @@ func (u precision) decodeTime(d *lineprotocol.Decoder, now time.Time) (time.Time
 	return time.Unix(n*u.multiplier, 0).UTC(), nil
 }
 
-// dedupeFields removes duplicate fields and keeps the last value, like InfluxDB. It returns an
-// error for a duplicate tag, also like InfluxDB.
-func dedupeFields(p *point) error {
-	at := make(map[string]int, len(p.Values))
-	kept := p.Values[:0]
-	for _, v := range p.Values {
-		key := strings.ToLower(v.Name)
-		before, twice := at[key]
-		switch {
-		case !twice:
-			at[key] = len(kept)
-			kept = append(kept, v)
-		case v.IsTag || kept[before].IsTag:
-			return fmt.Errorf("%q is given twice", v.Name)
-		default:
-			kept[before] = v
-		}
+// addValue adds v to p. As in InfluxDB, a repeated field keeps its last value, and a repeated tag
+// is an error. indexByName has the names of p in lower case.
+func addValue(p *point, indexByName map[string]int, v points.Value) error {
+	key := strings.ToLower(v.Name)
+	switch before, twice := indexByName[key]; {
+	case !twice && len(p.Values) == cluster.MaxColumns:
+		return fmt.Errorf("the table would have more than %d columns", cluster.MaxColumns)
+	case !twice:
+		indexByName[key], p.Values = len(p.Values), append(p.Values, v)
+	case p.Values[before].IsTag:
+		return fmt.Errorf("%q is given twice", v.Name)
+	case p.Values[before].Name != v.Name:
+		return fmt.Errorf("%q and %q differ only in letter case, so they would share a column", p.Values[before].Name, v.Name)
+	default:
+		p.Values[before] = v
 	}
-	p.Values = kept
 	return nil
 }

@@ -2,11 +2,83 @@ package influx
 
 import (
 	"bytes"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/influxdata/line-protocol/v2/lineprotocol"
+
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 )
+
+func parse(t *testing.T, body []byte) (all []point, dropped droppedLines) {
+	t.Helper()
+	s := source{body: body, unit: precision{lineprotocol.Nanosecond, 1}, now: time.Unix(0, 7), reservation: new(cluster.Cluster).Reserve(), parsed: func() {}}
+	if err := s.Each(func(p point) error {
+		p.Values = slices.Clone(p.Values)
+		all = append(all, p)
+		return nil
+	}); err != nil {
+		t.Fatal(err)
+	}
+	return all, s.dropped
+}
+
+func TestEachLineIsStoredOrDropped(t *testing.T) {
+	for body, want := range map[string]string{
+		"a free_3.5\"=1\nb v=2\nc v=3":        "abc, 0 dropped",
+		"a v=1\"\nb v=2\nc s=\"x\"":           "bc, 1 dropped",
+		"a s=\"open\nb v=2\nc v=3":            "bc, 1 dropped",
+		"a s=\"open\nb v=2\nc s=\"x\ny\"":     "bc, 1 dropped",
+		"a s=\"open\nb s=\" x\"\nc v=3":       "bc, 1 dropped",
+		"a s=\"open\nb s=\",x=1\"\nc v=3":     "bc, 1 dropped",
+		"a s=\"open\nb s=\",x\",v=1\nc v=3":   "bc, 1 dropped",
+		"a s=\"C:\\\"\nb,t=3\" v=2\nc v=3":    "bc, 1 dropped",
+		"a s=\"\nphantom v=1\n\",v=1x\nb v=2": "b, 1 dropped",
+		"a,t=x\\\nb v=2":                      "b, 1 dropped",
+		"a p=1,P=2\nb p=1,p=2":                "b, 1 dropped",
+		"# comment\ra v=1\r":                  "a, 0 dropped",
+		"# comment\ra v=1\rb v=2\r":           ", 1 dropped",
+		"a s=\"x\r\ny\" 1\r\nb v=2\r\n":       "ab, 0 dropped",
+	} {
+		points, dropped := parse(t, []byte(body))
+		var tables strings.Builder
+		for _, p := range points {
+			tables.WriteString(p.Table)
+		}
+		if got := fmt.Sprintf("%s, %d dropped", &tables, dropped.count); got != want {
+			t.Errorf("%q: %s, want %s", body, got, want)
+		}
+	}
+}
+
+// FuzzWrite checks that no text fails a request, or costs the line after it.
+func FuzzWrite(f *testing.F) {
+	f.Add("m,a=b v=1,s=\"x\" 1\nM,s=y V=2i,a=\"b\" 1\nm s=\"")
+	f.Fuzz(func(t *testing.T, text string) {
+		store := newQuickStore()
+		got := call(store, "/write", text+"\nlast_line v=1")
+		if got.Code >= http.StatusInternalServerError || store.written == 0 || store.tables[store.Name("public", "last_line")] == nil {
+			t.Errorf("%d rows: %d %s", store.written, got.Code, got.Body)
+		}
+	})
+}
+
+func FuzzQuery(f *testing.F) {
+	f.Add(`CREATE DATABASE "a\"b" WITH DURATION 7d;`)
+	f.Add("SHOW DATABASES")
+	f.Fuzz(func(t *testing.T, query string) {
+		got := call(newQuickStore(), "/query?q="+url.QueryEscape(query), "")
+		if got.Code >= http.StatusInternalServerError || !json.Valid(got.Body.Bytes()) {
+			t.Errorf("%d %s", got.Code, got.Body)
+		}
+	})
+}
 
 // FuzzParse compares the points that parse reads line by line with the points that the library's
 // decoder reads from the whole body.
@@ -21,8 +93,8 @@ func FuzzParse(f *testing.F) {
 		if bytes.ContainsAny(body, "\t\r#") {
 			return // the decoder may refuse characters in blank lines and comments
 		}
-		points, dropped := parse(body, precision{lineprotocol.Nanosecond, 1}, time.Unix(0, 7))
-		if len(dropped.lines) > 0 {
+		points, dropped := parse(t, body)
+		if dropped.count > 0 {
 			return // the decoder stops at an invalid line
 		}
 		d := lineprotocol.NewDecoderWithBytes(append([]byte{}, body...))
@@ -56,8 +128,8 @@ func TestBackslashesInStrings(t *testing.T) {
 		`m,t=a\ b v="\x y=\z" 1`: `\x y=\z`,
 		`m\"x v="\t"`:            `\t`,
 	} {
-		points, dropped := parse([]byte(line), precision{lineprotocol.Nanosecond, 1}, time.Unix(0, 7))
-		if err := dropped.err(); err != nil || len(points) != 1 {
+		points, dropped := parse(t, []byte(line))
+		if err := dropped.err(0); err != nil || len(points) != 1 {
 			t.Errorf("%s: %v", line, err)
 			continue
 		}

@@ -12,6 +12,9 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/ingest"
 )
 
+// maxQueryBytes limits the body of a query.
+const maxQueryBytes = 64 << 10
+
 // These patterns match the only supported InfluxQL statements, which clients send during setup.
 var (
 	createDatabasePattern = regexp.MustCompile(`(?is)^\s*CREATE\s+DATABASE\s+("(?:[^"\\]|\\.)*"|[^\s";]+)(?:\s+WITH\s.*)?\s*;?\s*$`)
@@ -35,6 +38,7 @@ func (h *Handler) serveQuery(w http.ResponseWriter, r *http.Request) {
 	// Set a read deadline, because FormValue may read the query from the body. net/http clears the
 	// deadline after the response.
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(h.receiver.Config().BodyTimeout))
+	r.Body = http.MaxBytesReader(w, r.Body, maxQueryBytes)
 	res, err := h.query(r.Context(), r.FormValue("q"))
 	if err != nil {
 		h.receiver.Fail(w, r, err, errorBodyFunc(errorBodyV1).respond)

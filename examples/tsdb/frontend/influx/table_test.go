@@ -3,7 +3,6 @@ package influx
 import (
 	"context"
 	"fmt"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -81,22 +80,36 @@ func (s *slowStore) Write(_ context.Context, inserts ...cluster.Insert) error {
 	return nil
 }
 
+// newQuickStore returns a store that creates tables at once.
+func newQuickStore() *slowStore {
+	store := &slowStore{tables: map[metasrv.TableName]*cluster.Table{}, many: make(chan struct{}), maxUnderway: points.MaxConcurrentTables + 1}
+	close(store.many)
+	return store
+}
+
+func call(store Store, path, body string) *httptest.ResponseRecorder {
+	mux, response := http.NewServeMux(), httptest.NewRecorder()
+	New(store, Config{DefaultSchema: "public"}).Register(mux)
+	mux.ServeHTTP(response, httptest.NewRequest(http.MethodPost, path, strings.NewReader(body)))
+	return response
+}
+
 func post(t *testing.T, store Store, body string) (int, string) {
 	t.Helper()
-	mux := http.NewServeMux()
-	New(store, Config{DefaultSchema: "public"}).Register(mux)
-	server := httptest.NewServer(mux)
-	defer server.Close()
-	resp, err := http.Post(server.URL+"/write", "text/plain", strings.NewReader(body))
-	if err != nil {
-		t.Fatal(err)
+	response := call(store, "/write", body)
+	return response.Code, response.Body.String()
+}
+
+// TestTablesNeedMemory checks that a request with too many tables is refused before it creates any.
+func TestTablesNeedMemory(t *testing.T) {
+	var body strings.Builder
+	for i := range 20_000 {
+		fmt.Fprintf(&body, "m%d v=1\n", i)
 	}
-	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	if err != nil {
-		t.Fatal(err)
+	store := newQuickStore()
+	if code, text := post(t, store, body.String()); code != http.StatusRequestEntityTooLarge || len(store.tables) > 0 {
+		t.Errorf("%d tables: %d %s", len(store.tables), code, text)
 	}
-	return resp.StatusCode, string(text)
 }
 
 // TestManyNewTables checks that the new tables of one request are created concurrently, but not all

@@ -1,6 +1,7 @@
 package influx
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"strings"
@@ -14,63 +15,40 @@ import (
 // serveWrite handles a line protocol write. It responds with status 204 once every row is
 // acknowledged.
 func (h *Handler) serveWrite(w http.ResponseWriter, r *http.Request, schema string, fail errorBodyFunc) {
-	h.receiver.Serve(w, r, fail.respond, func(r *http.Request) error {
-		dropped, err := h.write(w, r, schema)
-		if err != nil {
-			return err
-		}
-		return dropped.err()
-	})
+	h.receiver.Serve(w, r, fail.respond, func(r *http.Request) error { return h.write(w, r, schema) })
 }
 
-func (h *Handler) write(w http.ResponseWriter, r *http.Request, schema string) (*droppedLines, error) {
+func (h *Handler) write(w http.ResponseWriter, r *http.Request, schema string) error {
 	precision, err := parsePrecision(r.URL.Query().Get("precision"))
 	if err != nil {
-		return nil, err
+		return err
 	}
 	schema, err = h.receiver.ResolveSchema(r.Context(), h.store, schema)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	encoding := strings.ToLower(r.Header.Get("Content-Encoding"))
 	if encoding != "" && encoding != "identity" && encoding != "gzip" {
-		return nil, ingest.Errorf(http.StatusUnsupportedMediaType, "Content-Encoding %q is not supported, use gzip", encoding)
+		return ingest.Errorf(http.StatusUnsupportedMediaType, "Content-Encoding %q is not supported, use gzip", encoding)
 	}
 	reservation := h.store.Reserve()
 	defer reservation.Release()
 	body, err := h.receiver.ReadBody(w, r, encoding == "gzip", reservation)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	points, dropped, err := h.parseUnlessOverloaded(r.Context(), schema, body, precision)
+	// In a burst, the first bodies fill the region queues, so later ones are refused unparsed.
+	release, err := h.receiver.AcquireParseSlot(r.Context(), len(body))
 	if err != nil {
-		return nil, err
-	}
-	result, err := h.writer.Write(r.Context(), schema, points)
-	dropped.validRows = result.Rows
-	for _, refusal := range result.Refused {
-		dropped.add(refusal.Number, refusal.Err)
-	}
-	return dropped, err
-}
-
-// parseUnlessOverloaded parses body into points. Parsing is expensive, so it first checks for
-// overload and may return cluster.OverloadedError.
-//
-// At most GOMAXPROCS large bodies are parsed concurrently. In a burst, the first bodies fill the
-// region queues, so later ones are rejected without being parsed.
-func (h *Handler) parseUnlessOverloaded(ctx context.Context, schema string, body []byte, unit precision) ([]point, *droppedLines, error) {
-	release, err := h.receiver.AcquireParseSlot(ctx, len(body))
-	if err != nil {
-		return nil, nil, err
+		return err
 	}
 	defer release()
-	now := time.Now().UTC()
-	if err := h.checkOverload(ctx, schema, body, unit, now); err != nil {
-		return nil, nil, err
+	lines := &source{body: body, unit: precision, now: time.Now().UTC(), reservation: reservation, parsed: release}
+	if err := h.checkOverload(r.Context(), schema, body, precision, lines.now); err != nil {
+		return err
 	}
-	points, dropped := parse(body, unit, now)
-	return points, dropped, nil
+	rows, err := h.writer.WriteFrom(r.Context(), schema, lines, reservation)
+	return cmp.Or(err, lines.dropped.err(rows))
 }
 
 // overloadSampleSize is how many points are sampled to estimate which regions a write affects.

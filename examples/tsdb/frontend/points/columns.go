@@ -1,12 +1,11 @@
 package points
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/metasrv/metasrv"
 	tableschema "github.com/metasrv/metasrv/catalog/schema"
@@ -14,78 +13,29 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// maxChangeAttempts limits how often one write asks for columns while others change the table.
-const maxChangeAttempts = 8
-
-// convertAddingColumns converts points to rows of t, after it has added the columns that they need.
-func (w Writer) convertAddingColumns(ctx context.Context, t *cluster.Table, points []Point) (*rowBuilder, error) {
-	name := t.Name
-	for range maxChangeAttempts {
-		r := convert(ctx, t, points)
-		if len(r.unfit) == 0 {
-			return r, nil
+// foldCase returns the same text for all names that strings.EqualFold takes as equal.
+func foldCase(name string) string {
+	return strings.Map(func(r rune) rune {
+		for unicode.SimpleFold(r) > r {
+			r = unicode.SimpleFold(r)
 		}
-		c := newColumnCollector(t.Schema.GetColumns())
-		var waiting []Point
-		for _, p := range r.unfit {
-			if err := c.add(p); err != nil {
-				r.refuse(err, p)
-			} else {
-				waiting = append(waiting, p)
-			}
-		}
-		changer, ok := w.Store.(cluster.TableChanger)
-		if !ok || len(waiting) == 0 {
-			r.refuseUnfit(errors.ErrUnsupported, waiting)
-			return r, nil
-		}
-		var err error
-		t, err = changer.ChangeTable(ctx, t, c.changes(len(r.keyColumns) > 0)...)
-		switch {
-		case errors.Is(err, metasrv.ErrColumnExists): // another writer has added it with another type
-			t, err = w.Store.Table(ctx, name)
-		case isRefusal(err):
-			r.refuseUnfit(err, waiting)
-			return r, nil
-		}
-		if err != nil {
-			return nil, err
-		}
-	}
-	return nil, metasrv.ErrNotReady.With("table %s keeps changing: try again", name)
-}
-
-// refuseUnfit refuses points whose columns can't be added because of err.
-func (r *rowBuilder) refuseUnfit(err error, points []Point) {
-	for _, p := range points {
-		i := slices.IndexFunc(p.Values, func(v Value) bool { return r.indexOf(v.Name) < 0 })
-		r.refuse(fmt.Errorf("table %s has no column %q, and it can't be added: %w", r.table.Name.Table, p.Values[i].Name, err), p)
-	}
+		return r
+	}, name)
 }
 
 // columnCollector collects the columns that a table lacks.
 type columnCollector struct {
-	// existing and added are keyed by names in lower case. added has each name's first value.
-	existing map[string]bool
-	added    map[string]Value
+	// existing is empty for a new table, which begins with one column for the time.
+	existing []*metasrvpb.Column
+	// added has the first value of each name, by the name in lower case.
+	added map[string]Value
 }
 
-func newColumnCollector(existing []*metasrvpb.Column) *columnCollector {
-	c := &columnCollector{existing: map[string]bool{}, added: map[string]Value{}}
-	for _, column := range existing {
-		c.existing[strings.ToLower(column.GetName())] = true
-	}
-	return c
-}
-
-// add adds the new columns of a point. If one of them is invalid, it adds none.
-func (c *columnCollector) add(p Point) error {
+// add adds columns for the values of a point. If one of them is invalid, it adds none.
+func (c *columnCollector) add(values []Value) error {
 	var fresh []Value
-	for _, v := range p.Values {
-		key := strings.ToLower(v.Name)
-		first, known := c.added[key]
-		switch {
-		case c.existing[key]:
+	for _, v := range values {
+		switch first, known := c.added[strings.ToLower(v.Name)]; {
 		case !known:
 			if err := metasrv.ValidateColumnName("column", v.Name); err != nil {
 				return err
@@ -97,8 +47,14 @@ func (c *columnCollector) add(p Point) error {
 			return fmt.Errorf("field %q is %s here and %s before", v.Name, v.kind(), first.kind())
 		}
 	}
-	if len(c.existing)+len(c.added)+len(fresh) > cluster.MaxColumns {
+	if max(1, len(c.existing))+len(c.added)+len(fresh) > cluster.MaxColumns {
 		return fmt.Errorf("the table would have more than %d columns", cluster.MaxColumns)
+	}
+	for _, v := range fresh {
+		lower := strings.ToLower(v.Name) // SQL also takes İ for i, which strings.EqualFold doesn't
+		if slices.ContainsFunc(c.existing, func(c *metasrvpb.Column) bool { return strings.ToLower(c.GetName()) == lower }) {
+			return fmt.Errorf("%q differs from a column only in letter case", v.Name)
+		}
 	}
 	for _, v := range fresh {
 		c.added[strings.ToLower(v.Name)] = v

@@ -1,12 +1,10 @@
 package points
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -31,26 +29,14 @@ const (
 	creationPollInterval = 20 * time.Millisecond
 )
 
-// tableInferenceError means that no valid table definition can be derived from a measurement's
-// points.
-type tableInferenceError struct{ error }
-
-// Unwrap returns the reason.
-func (e *tableInferenceError) Unwrap() error { return e.error }
-
-// getOrCreateTable returns the named table, creating it from the tags and fields of points if
-// needed. Creation has no timeout, because it can be slow when one request creates hundreds of
-// tables on the same disks.
-func (w Writer) getOrCreateTable(ctx context.Context, name metasrv.TableName, points []Point) (*cluster.Table, error) {
+// getOrCreateTable returns the table with the name of n, and creates it if needed. Creation has no
+// timeout, because it can be slow when one request creates hundreds of tables on the same disks.
+func (w Writer) getOrCreateTable(ctx context.Context, n *cluster.NewTable) (*cluster.Table, error) {
 	var waitExpired <-chan time.Time // timeout for another frontend's creation of the table
 	for {
-		t, err := w.Store.Table(ctx, name)
+		t, err := w.Store.Table(ctx, n.Name)
 		if !errors.Is(err, metasrv.ErrTableNotFound) {
 			return t, err
-		}
-		n, err := w.inferTable(name, points)
-		if err != nil {
-			return nil, &tableInferenceError{err}
 		}
 		switch err := w.createTable(ctx, n); {
 		case err == nil:
@@ -65,7 +51,7 @@ func (w Writer) getOrCreateTable(ctx context.Context, name metasrv.TableName, po
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		case <-waitExpired:
-			return nil, metasrv.ErrNotReady.With("table %s is being created: try again", name)
+			return nil, metasrv.ErrNotReady.With("table %s is being created: try again", n.Name)
 		case <-time.After(creationPollInterval):
 		}
 	}
@@ -83,28 +69,22 @@ func (w Writer) createTable(ctx context.Context, plain *cluster.NewTable) error 
 	return w.Store.CreateTable(ctx, plain)
 }
 
-// inferTable derives a table definition from points, with a ts column and one column per tag and
-// field. The primary key is the tags plus ts. A point that conflicts with earlier points adds no
-// columns.
-func (w Writer) inferTable(name metasrv.TableName, points []Point) (*cluster.NewTable, error) {
+func (w Writer) changeTable(ctx context.Context, t *cluster.Table, changes []*metasrvpb.TableChange) (*cluster.Table, error) {
+	changer, ok := w.Store.(cluster.TableChanger)
+	if !ok {
+		return nil, errors.ErrUnsupported
+	}
+	return changer.ChangeTable(ctx, t, changes...)
+}
+
+// inferTable defines a table with ts and the collected columns. The primary key is the tags and ts.
+func (w Writer) inferTable(name metasrv.TableName, c *columnCollector) *cluster.NewTable {
 	s := &metasrvpb.TableSchema{
 		Columns:   []*metasrvpb.Column{{Name: timeColumn, Type: metasrvpb.DataType_DATA_TYPE_TIMESTAMP, NativeType: timeType}},
 		TimeIndex: timeColumn,
 		Options:   map[string]string{optionCreatedBy: w.CreatedBy},
 	}
-	c := newColumnCollector(s.GetColumns())
-	var first error
-	for _, p := range points {
-		if slices.ContainsFunc(p.Values, func(v Value) bool { return strings.EqualFold(v.Name, timeColumn) }) {
-			first = cmp.Or(first, fmt.Errorf("%q is the column for the time of points", timeColumn))
-		} else {
-			first = cmp.Or(first, c.add(p))
-		}
-	}
 	tagColumns, fields := c.columns()
-	if len(fields) == 0 {
-		return nil, cmp.Or(first, errors.New("the point has no field"))
-	}
 	var tags []string
 	for _, tag := range tagColumns {
 		tags = append(tags, tag.GetName())
@@ -120,7 +100,7 @@ func (w Writer) inferTable(name metasrv.TableName, points []Point) (*cluster.New
 			Hash: &metasrvpb.HashRule{Columns: columns, Partitions: w.Partitions},
 		}}
 	}
-	return n, nil
+	return n
 }
 
 // findTimeColumn returns the index of t's column that stores the points' timestamps.

@@ -39,13 +39,14 @@ type series struct {
 	samples, histograms int
 }
 
-// decodeRequest calls visit for each series of a WriteRequest message.
+// decodeRequest calls visit for each series of a WriteRequest message. It reuses the series.
 func decodeRequest(message []byte, visit func(*series) error) error {
+	s := new(series)
 	return eachField(message, func(tag uint64, value []byte) error {
 		if tag != tagSeries {
 			return nil
 		}
-		s := &series{message: value}
+		*s = series{message: value, labels: s.labels[:0]}
 		if err := eachField(value, s.decodeField); err != nil {
 			return err
 		}

@@ -91,21 +91,10 @@ func (h *Handler) write(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	b := &batch{table: table, charge: h.limit(reservation)}
-	err = decodeRequest(body, b.add)
-	release()
-	if err != nil {
+	defer release()
+	b := &batch{table: table, message: body, receiver: h.receiver, parsed: release}
+	if _, err := h.writer.WriteFrom(r.Context(), schema, b, reservation); err != nil {
 		return err
-	}
-	result, err := h.writer.Write(r.Context(), schema, b.points)
-	if err != nil {
-		return err
-	}
-	for _, refusal := range result.Refused {
-		if cluster.NeedsUpgrade(refusal.Err) {
-			return metasrv.ErrNotReady.With("%s", refusal.Err)
-		}
-		b.drop(1, metricOf(b.points[refusal.Number]), refusal.Err)
 	}
 	return b.err()
 }
@@ -140,7 +129,10 @@ func (h *Handler) readBody(w http.ResponseWriter, r *http.Request, reservation *
 	}
 	size, err := snappy.DecodedLen(body)
 	if err == nil {
-		if err := h.limit(reservation)(size); err != nil {
+		if int64(size) > h.receiver.Config().MaxBody {
+			return nil, h.receiver.TooLarge()
+		}
+		if err := reservation.Grow(2 * size); err != nil { // the decoder copies labels
 			return nil, err
 		}
 		body, err = snappy.Decode(nil, body)
@@ -149,15 +141,4 @@ func (h *Handler) readBody(w http.ResponseWriter, r *http.Request, reservation *
 		return nil, ingest.Errorf(http.StatusBadRequest, "the body is not in the block format of snappy: %s", err)
 	}
 	return body, nil
-}
-
-// limit returns a function that grows the reservation, in total by at most the limit for a body.
-func (h *Handler) limit(reservation *cluster.Reservation) func(bytes int) error {
-	left := h.receiver.Config().MaxBody
-	return func(bytes int) error {
-		if left -= int64(bytes); left < 0 {
-			return h.receiver.TooLarge()
-		}
-		return reservation.Grow(bytes)
-	}
 }

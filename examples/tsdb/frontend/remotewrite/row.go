@@ -50,8 +50,9 @@ func (s *series) labelBytes() (n int) {
 	return n
 }
 
-// labelValues returns the values that all rows of the series share. The metric comes first.
-func (s *series) labelValues() ([]points.Value, error) {
+// labelValues returns the values that all rows of the series share. The metric comes first. It
+// reuses the memory of buffer.
+func (s *series) labelValues(buffer []points.Value) ([]points.Value, error) {
 	if len(s.labels) == 0 {
 		return nil, errors.New("the series has no labels")
 	}
@@ -59,7 +60,9 @@ func (s *series) labelValues() ([]points.Value, error) {
 		return nil, fmt.Errorf("the series has more than %d labels, or more than %d bytes of labels", cluster.MaxColumns, maxLabelBytes)
 	}
 	slices.SortFunc(s.labels, func(a, b label) int { return strings.Compare(a.name, b.name) })
-	values := []points.Value{{Name: metricColumn, IsTag: true, Value: s.metric()}, {Name: seriesColumn, IsTag: true, Value: seriesID(s.labels)}}
+	values := append(buffer[:0],
+		points.Value{Name: metricColumn, IsTag: true, Value: s.metric()},
+		points.Value{Name: seriesColumn, IsTag: true, Value: seriesID(s.labels)})
 	for i, l := range s.labels {
 		switch {
 		case i > 0 && l.name == s.labels[i-1].name:
@@ -77,7 +80,7 @@ func metricOf(p points.Point) string { return fmt.Sprint(p.Values[0].Value) }
 
 // seriesID returns a hash of sorted labels. It is part of stored keys, so it must never change.
 func seriesID(labels []label) string {
-	var text []byte
+	text := make([]byte, 0, 512)
 	for _, l := range labels {
 		text = protowire.AppendString(protowire.AppendString(text, l.name), l.value)
 	}
@@ -92,13 +95,13 @@ func columnName(label string) string {
 	case timeColumn, metricColumn, seriesColumn, valueColumn, specialColumn:
 		return label + "^"
 	}
-	var name []byte
+	name := make([]byte, 0, 64)
 	for _, c := range []byte(label) {
 		switch {
 		case 'A' <= c && c <= 'Z':
 			name = append(name, '^', c)
 		case c <= ' ' || c > '~' || c == '^' || c == '%' || c == '`':
-			name = fmt.Appendf(name, "%%%02x", c)
+			name = hex.AppendEncode(append(name, '%'), []byte{c})
 		default:
 			name = append(name, c)
 		}
@@ -106,8 +109,8 @@ func columnName(label string) string {
 	return string(name)
 }
 
-// values returns the columns value and special. The latter names the values that SQL lacks.
-func (s sample) values() []points.Value {
+// appendValues appends the columns value and special. The latter names the values that SQL lacks.
+func (s sample) appendValues(values []points.Value) []points.Value {
 	f, special := math.Float64frombits(s.bits), ""
 	isFinite := !math.IsNaN(f) && !math.IsInf(f, 0)
 	switch {
@@ -116,5 +119,7 @@ func (s sample) values() []points.Value {
 	case !isFinite || f == 0 && math.Signbit(f):
 		f, special = 0, strconv.FormatFloat(f, 'g', -1, 64)
 	}
-	return []points.Value{{Name: valueColumn, Value: f, IsNull: !isFinite}, {Name: specialColumn, Value: special, IsNull: special == ""}}
+	return append(values,
+		points.Value{Name: valueColumn, Value: f, IsNull: !isFinite},
+		points.Value{Name: specialColumn, Value: special, IsNull: special == ""})
 }

@@ -14,6 +14,9 @@ import (
 // drainTimeout limits how long the handler drains the body of a rejected request.
 const drainTimeout = 5 * time.Second
 
+// readCopies is how many times its own size a body needs while io.ReadAll reads it.
+const readCopies = 3
+
 // idleTimeoutReader is a reader that fails if the client sends nothing for the duration of timeout.
 type idleTimeoutReader struct {
 	src     io.Reader
@@ -37,7 +40,7 @@ type memoryAccountingReader struct {
 // Read implements io.Reader.
 func (r *memoryAccountingReader) Read(b []byte) (int, error) {
 	n, err := r.src.Read(b)
-	if refusal := r.reservation.Grow(n); refusal != nil {
+	if refusal := r.reservation.Grow(readCopies * n); refusal != nil {
 		return 0, refusal
 	}
 	return n, err
@@ -66,13 +69,13 @@ func (rc *Receiver) ReadBody(w http.ResponseWriter, r *http.Request, gzipped boo
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return nil, Errorf(http.StatusRequestTimeout, "no part of the body arrived for %s", rc.cfg.BodyTimeout)
 	}
-	if overloaded, ok := errors.AsType[*cluster.OverloadedError](err); ok {
-		return nil, overloaded
+	if _, overloaded := errors.AsType[*cluster.OverloadedError](err); overloaded || errors.Is(err, cluster.ErrWriteTooLarge) {
+		return nil, err
 	}
 	if err != nil {
 		return nil, Errorf(http.StatusBadRequest, "the body can't be read: %s", err)
 	}
-	return body, nil
+	return body, reservation.Grow((1 - readCopies) * len(body))
 }
 
 // readAll reads the body, decompressing it if needed. It stops after Config.MaxBody+1 bytes, so

@@ -38,8 +38,11 @@ func Errorf(status int, format string, args ...any) error {
 // ErrorWriter writes an error response in the format of a protocol.
 type ErrorWriter func(w http.ResponseWriter, status int, err error)
 
-// Fail responds with err. Unless err is a RequestError, the status is 429, 500 or 503.
+// Fail responds with err. Unless err is a RequestError, the status is 413, 429, 500 or 503.
 func (rc *Receiver) Fail(w http.ResponseWriter, r *http.Request, err error, respond ErrorWriter) {
+	if errors.Is(err, cluster.ErrWriteTooLarge) {
+		err = Errorf(http.StatusRequestEntityTooLarge, "%s: %s", err, rc.cfg.TooLargeAdvice)
+	}
 	code := http.StatusInternalServerError
 	if e, ok := errors.AsType[*RequestError](err); ok {
 		code = e.Status

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net/http"
 	"runtime"
+	"sync"
 	"time"
 
 	"go.opentelemetry.io/otel"
@@ -23,6 +24,8 @@ const (
 	defaultBodyTimeout = 30 * time.Second
 	// smallBodyBytes is the largest body that is exempt from the limit on concurrent parsing.
 	smallBodyBytes = 64 << 10
+	// parseSlotTime limits how long a request holds up others, because it may wait for metasrv.
+	parseSlotTime = 2 * time.Second
 )
 
 // tracer creates a span for each write, if the process has a tracer provider.
@@ -84,14 +87,20 @@ func (rc *Receiver) Serve(w http.ResponseWriter, r *http.Request, respond ErrorW
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// AcquireParseSlot waits until a body of the given size may be parsed.
+// AcquireParseSlot waits until a body of the given size may be parsed. The caller may call
+// release more than once.
 func (rc *Receiver) AcquireParseSlot(ctx context.Context, bytes int) (release func(), err error) {
 	if bytes <= smallBodyBytes {
 		return func() {}, nil
 	}
 	select {
 	case rc.parseSlots <- struct{}{}:
-		return func() { <-rc.parseSlots }, nil
+		free := sync.OnceFunc(func() { <-rc.parseSlots })
+		timer := time.AfterFunc(parseSlotTime, free)
+		return func() {
+			timer.Stop()
+			free()
+		}, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}

@@ -1,0 +1,179 @@
+package points
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/sparse"
+)
+
+// maxPasses limits how often one write asks for tables and columns while others change them.
+const maxPasses = 9
+
+// request is a write in progress. It keeps rows but no points, which need much more memory. So it
+// makes another pass over its source when it has changed tables, or has found stored rows.
+type request struct {
+	Writer
+	schema string
+	source Source
+	// charge accounts for memory. passBytes is the part that the current pass has charged.
+	charge    func(bytes int) error
+	passBytes int
+	targets   []*target
+	// byName finds a target by its name, and by the names that points have used.
+	byName map[string]*target
+	// absent finds the targets without a table by foldCase of their names.
+	absent map[string]*target
+}
+
+func (w Writer) newRequest(schema string, source Source, charge func(bytes int) error) *request {
+	return &request{Writer: w, schema: schema, source: source, charge: charge, byName: map[string]*target{}, absent: map[string]*target{}}
+}
+
+// convert converts all points to rows, after it has created the tables and columns that they need.
+func (r *request) convert(ctx context.Context) error {
+	var incomplete []*target
+	for range maxPasses {
+		if err := r.pass(ctx); err != nil {
+			return err
+		}
+		incomplete = slices.DeleteFunc(slices.Clone(r.targets), func(t *target) bool { return len(t.missing.added) == 0 })
+		if len(incomplete) == 0 {
+			return nil
+		}
+		g, extending := errgroup.WithContext(ctx)
+		g.SetLimit(MaxConcurrentTables)
+		for _, t := range incomplete {
+			g.Go(func() error { return r.extend(extending, t) })
+		}
+		if err := g.Wait(); err != nil {
+			return err
+		}
+	}
+	return metasrv.ErrNotReady.With("table %s keeps changing: try again", incomplete[0].name)
+}
+
+// pass discards all rows, and reads the source from its beginning.
+func (r *request) pass(ctx context.Context) error {
+	bytes := nameBytes * len(r.byName)
+	for _, t := range r.targets {
+		t.beginPass(r.Replace)
+		bytes += t.memoryBytes()
+	}
+	if err := r.grow(bytes - r.passBytes); err != nil {
+		return err
+	}
+	return r.source.Each(func(p Point) error { return r.add(ctx, p) })
+}
+
+func (r *request) grow(bytes int) error {
+	r.passBytes += bytes
+	return r.charge(bytes)
+}
+
+// add adds or refuses a point. An error fails the whole write.
+func (r *request) add(ctx context.Context, p Point) error {
+	t, known := r.byName[p.Table]
+	if !known {
+		var err error
+		if t, err = r.findTarget(ctx, p.Table); isRefusal(err) {
+			r.source.Refuse(p, err)
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+	before := t.memoryBytes()
+	if err := t.add(ctx, p); err != nil {
+		r.source.Refuse(p, err)
+	}
+	return cmp.Or(ctx.Err(), r.grow(t.memoryBytes()-before))
+}
+
+// findTarget looks up a table. Names that differ in letter case share a target, unless each has a
+// table.
+func (r *request) findTarget(ctx context.Context, name string) (*target, error) {
+	table, err := r.Store.Table(ctx, r.Store.Name(r.schema, name))
+	exact, index, key := name, r.absent, foldCase(name)
+	switch {
+	case err == nil:
+		exact, index, key = table.Name.Table, r.byName, table.Name.Table
+	case !errors.Is(err, metasrv.ErrTableNotFound):
+		return nil, err
+	}
+	t, bytes := cmp.Or(r.absent[foldCase(name)], index[key]), nameBytes
+	if t == nil {
+		t = &target{name: r.Store.Name(r.schema, exact), table: table}
+		t.beginPass(r.Replace)
+		index[key], r.targets, bytes = t, append(r.targets, t), bytes+t.memoryBytes()
+	}
+	r.byName[name] = t
+	return t, r.grow(bytes)
+}
+
+// write stores the points that it doesn't refuse, and returns the number of their rows.
+func (r *request) write(ctx context.Context) (rows int, err error) {
+	if err := r.convert(ctx); err != nil {
+		return 0, err
+	}
+	guarded := map[*cluster.Table]*sparse.Rows{}
+	for _, t := range r.targets {
+		if t.guard.isActive() {
+			guarded[t.table] = t.builder.rows
+		}
+	}
+	if reader, ok := r.Store.(rowReader); ok && len(guarded) > 0 {
+		unlock, err := reader.LockKeys(ctx, guarded)
+		if err != nil {
+			return 0, err
+		}
+		defer unlock()
+		if err := r.checkStored(ctx, reader); err != nil {
+			return 0, err
+		}
+	}
+	var inserts []cluster.Insert
+	for _, t := range r.targets {
+		if t.accepted == 0 {
+			continue
+		}
+		if t.guard != nil && len(t.guard.changes) > 0 {
+			// During an upgrade, a table may not change. A later point then sets the options.
+			if _, err := r.changeTable(ctx, t.table, t.guard.changes); err != nil && !isRefusal(err) {
+				return 0, err
+			}
+		}
+		in := cluster.InsertFor(r.Store, t.table, t.builder.rows)
+		in.Merge = !r.Replace && t.table.MergesPoints()
+		inserts, rows = append(inserts, in), rows+t.builder.rows.Len()
+	}
+	if rows == 0 {
+		return 0, nil
+	}
+	return rows, r.Store.Write(ctx, inserts...)
+}
+
+// checkStored refuses the points that collide with stored rows.
+func (r *request) checkStored(ctx context.Context, reader rowReader) (err error) {
+	found := 0
+	for _, t := range r.targets {
+		if !t.guard.isActive() {
+			continue
+		}
+		if t.stored, err = t.builder.readStored(ctx, reader, r.charge); err != nil {
+			return err
+		}
+		found += t.stored.Len()
+		r.passBytes -= t.builder.rows.MemoryBytes() // the lock keeps these rows after the pass
+	}
+	if found == 0 {
+		return nil
+	}
+	return r.pass(ctx)
+}

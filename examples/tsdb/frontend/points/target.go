@@ -1,0 +1,111 @@
+package points
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/sparse"
+)
+
+// These constants estimate the memory for a table of a write, and for a name in one of its maps.
+const (
+	tableBytes = 16 << 10
+	nameBytes  = 256
+)
+
+// target is a table to which a write has points.
+type target struct {
+	name metasrv.TableName
+	// table is nil if the table doesn't exist.
+	table *cluster.Table
+	// tableErr refuses all points, and columnErr the points with new columns.
+	tableErr, columnErr error
+	// stored has the stored rows with the keys of the points, if guard needs them.
+	stored *sparse.Rows
+
+	// The other fields belong to one pass over the points. builder and guard may be nil.
+	builder *rowBuilder
+	guard   *collisionGuard
+	missing *columnCollector
+	// accepted counts the points that became rows.
+	accepted int
+}
+
+// beginPass forgets all points. With replace, any point may replace the row with its key.
+func (t *target) beginPass(replace bool) {
+	t.builder, t.guard, t.missing, t.accepted = nil, nil, &columnCollector{added: map[string]Value{}}, 0
+	if t.table == nil {
+		return
+	}
+	t.missing.existing = t.table.Schema.GetColumns()
+	t.builder, t.tableErr = newRowBuilder(t.table)
+	if t.tableErr == nil && !replace && len(t.table.Schema.GetPrimaryKey()) > 0 {
+		t.guard = newCollisionGuard(t.builder, t.stored)
+	}
+}
+
+// add converts p to a row, or records the columns that p needs. An error refuses p.
+func (t *target) add(ctx context.Context, p Point) error {
+	switch {
+	case t.tableErr != nil:
+		return t.tableErr
+	case t.table != nil:
+	case slices.ContainsFunc(p.Values, func(v Value) bool { return strings.EqualFold(v.Name, timeColumn) }):
+		return fmt.Errorf("%q is the column for the time of points", timeColumn)
+	case !slices.ContainsFunc(p.Values, func(v Value) bool { return !v.IsTag }):
+		return errors.New("the point has no field")
+	default:
+		return t.missing.add(p.Values)
+	}
+	row, unfit, err := t.builder.convert(ctx, p)
+	switch {
+	case err != nil:
+		return err
+	case len(unfit) > 0 && t.columnErr != nil:
+		return fmt.Errorf("table %s has no column %.255q, and it can't be added: %w", t.name.Table, unfit[0].Name, t.columnErr)
+	case len(unfit) > 0:
+		return t.missing.add(unfit)
+	case t.guard != nil:
+		err = t.guard.put(p, row)
+	default:
+		t.builder.rows.Put(row, true)
+	}
+	if err == nil {
+		t.accepted++
+	}
+	return err
+}
+
+// memoryBytes returns the memory that the points of this pass use.
+func (t *target) memoryBytes() int {
+	bytes := tableBytes + nameBytes*len(t.missing.added)
+	if t.builder != nil {
+		bytes += t.builder.rows.MemoryBytes() + nameBytes*len(t.builder.indexByName)
+	}
+	return bytes
+}
+
+// extend creates the table, or adds its missing columns.
+func (w Writer) extend(ctx context.Context, t *target) (err error) {
+	if t.table == nil {
+		if t.table, err = w.getOrCreateTable(ctx, w.inferTable(t.name, t.missing)); isRefusal(err) {
+			t.tableErr, err = err, nil
+		}
+		return err
+	}
+	changed, err := w.changeTable(ctx, t.table, t.missing.changes(len(t.table.Schema.GetPrimaryKey()) > 0))
+	switch {
+	case errors.Is(err, metasrv.ErrColumnExists): // another writer has added it with another type
+		t.table, err = w.Store.Table(ctx, t.name)
+	case isRefusal(err):
+		t.columnErr, err = err, nil
+	default:
+		t.table = changed
+	}
+	return err
+}
