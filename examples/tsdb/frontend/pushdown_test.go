@@ -141,6 +141,7 @@ func (s *pushdownSystem) testForms(t *testing.T) {
 		{"SELECT id, t FROM (SELECT host AS h, MAX(ts) AS t FROM m GROUP BY host) l LEFT JOIN m ON host = h AND ts = t", latest},
 		{"SELECT id FROM m, (SELECT 1 AS x) d, (SELECT host AS h, MAX(ts) AS t FROM m GROUP BY host) l WHERE host = h AND ts = t", latest},
 		{"SELECT id FROM m o JOIN (SELECT 'a' AS h) d ON host = h WHERE ts = (SELECT MAX(ts) FROM m WHERE host = o.host)", latest},
+		{"SELECT DISTINCT n, (SELECT MAX(id) FROM m WHERE host = o.host) FROM m o", "first 1 for each n, host | planned for each outer row"},
 		{
 			"SELECT o.id, l.id FROM m o, LATERAL (SELECT id FROM m WHERE host = o.host ORDER BY ts DESC, id LIMIT 2) l WHERE o.id < 200",
 			"filter id < 200 | planned for each outer row",

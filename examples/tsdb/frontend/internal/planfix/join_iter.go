@@ -7,6 +7,8 @@ import (
 
 	"github.com/dolthub/go-mysql-server/sql"
 	"github.com/dolthub/go-mysql-server/sql/plan"
+
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/budget"
 )
 
 // joinInput is a table of a joinGraph, or the join of several.
@@ -126,7 +128,7 @@ func (p *joinPair) start(ctx *sql.Context, row sql.Row, isLast bool) (joined *jo
 	}
 	positions := slices.Concat(p.left.positions, p.right.positions)
 	read := func(ctx *sql.Context) (sql.Row, error) {
-		if err := j.next(ctx); err != nil {
+		if err := cmp.Or(j.next(ctx), budget.Use(ctx, int64(len(row)+1)*budget.ValueBytes)); err != nil {
 			return nil, err
 		}
 		if isLast {

@@ -4,7 +4,9 @@ import (
 	"slices"
 
 	"github.com/dolthub/go-mysql-server/sql"
+	"github.com/dolthub/go-mysql-server/sql/expression"
 	"github.com/dolthub/go-mysql-server/sql/plan"
+	"github.com/dolthub/go-mysql-server/sql/transform"
 	"github.com/dolthub/go-mysql-server/sql/types"
 	"github.com/shopspring/decimal"
 
@@ -51,7 +53,34 @@ func (p planner) pushDistinct(n *plan.Distinct) (sql.Node, error) {
 	if !r.isPlain() {
 		return nil, nil
 	}
-	return p.withReduction(n, r, r.fields, query.Query{Columns: columnNames(r.table)})
+	keys := r.fields
+	if items, ok := n.Child.(*plan.Project); ok {
+		keys, r = nil, trace(items.Child)
+		for _, item := range r.resolveAll(items.Projections) {
+			if s, ok := item.(*plan.Subquery); ok && !r.projected {
+				keys = append(keys, r.resolveAll(inputsOf(s))...)
+			} else {
+				keys = append(keys, item)
+			}
+		}
+	}
+	return p.withReduction(n, r, keys, query.Query{Columns: columnNames(r.table)})
+}
+
+// inputsOf returns the outer columns that determine the result of s, or else s itself.
+func inputsOf(s *plan.Subquery) (inputs []sql.Expression) {
+	var found sql.ColSet
+	transform.InspectExpressions(s.Query, func(e sql.Expression) bool {
+		if f, ok := e.(*expression.GetField); ok && s.Correlated().Contains(f.Id()) {
+			inputs = append(inputs, f)
+			found.Add(f.Id())
+		}
+		return true
+	})
+	if s.Volatile() || !found.Equals(s.Correlated()) {
+		return []sql.Expression{s}
+	}
+	return inputs
 }
 
 // partialOf returns the partial aggregate for e, if e is a known aggregate of a column or COUNT(*).

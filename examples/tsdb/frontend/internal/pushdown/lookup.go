@@ -17,6 +17,7 @@ import (
 
 	"github.com/metasrv/metasrv/client/query"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/budget"
 )
 
 // A correlated subquery asks the datanodes for each outer row, up to these numbers of times. Then
@@ -26,8 +27,8 @@ const (
 	maxLookups     = 100
 )
 
-// maxIndexValues bounds the rows times the columns of an index. Beyond it, the lookups go on.
-const maxIndexValues = 1_000_000
+// maxIndexBytes bounds the rows of an index. Beyond it, the lookups go on.
+const maxIndexBytes = 32 << 20
 
 // lookup describes the scan of a correlated subquery as a part of a scan for all outer rows.
 type lookup struct {
@@ -191,20 +192,20 @@ func (x *index) load(ctx *sql.Context, all *scan) (err error) {
 	}
 	defer func() { err = cmp.Or(err, iter.Close(ctx)) }()
 	rows, values := map[string][]sql.Row{}, make(sql.Row, len(all.lookup.columns))
-	for size := 0; size <= maxIndexValues || all.shared != nil; size += len(all.Schema()) {
+	for size := int64(0); size <= maxIndexBytes || all.shared != nil; {
 		row, err := iter.Next(ctx)
 		if errors.Is(err, io.EOF) {
 			x.rows = rows
 			return nil
 		}
-		if err != nil {
+		if err = cmp.Or(err, budget.Use(ctx, budget.RowSize(row))); err != nil {
 			return err
 		}
 		for i, c := range all.lookup.columns {
 			values[i] = row[c.Index()]
 		}
 		key := lookupKey(values)
-		rows[key] = append(rows[key], row)
+		rows[key], size = append(rows[key], row), size+budget.RowSize(row)
 	}
 	x.isTooLarge = true
 	return nil
