@@ -137,14 +137,19 @@ func (s *pushdownSystem) testForms(t *testing.T) {
 		{join + "WHERE ts < '2000-01-01' GROUP BY host) l ON m.host = l.host AND m.ts = l.t", "filter ts < '2000-01-01T00:00:00Z'; " + latest},
 		{"SELECT * FROM m WHERE (host, ts) IN (SELECT host, MAX(ts) FROM m GROUP BY host)", latest},
 		{"SELECT * FROM m o WHERE id < 99 AND ts = (SELECT MAX(ts) FROM m WHERE host = o.host)", latest},
-		{"SELECT * FROM m o WHERE (SELECT ts FROM m WHERE host = o.host ORDER BY ts DESC LIMIT 1) = ts", latest},
+		{"SELECT * FROM m o WHERE id < 50 AND (SELECT ts FROM m WHERE host = o.host ORDER BY ts DESC LIMIT 1) = ts", latest},
 		{"SELECT id, t FROM (SELECT host AS h, MAX(ts) AS t FROM m GROUP BY host) l LEFT JOIN m ON host = h AND ts = t", latest},
 		{"SELECT id FROM m, (SELECT 1 AS x) d, (SELECT host AS h, MAX(ts) AS t FROM m GROUP BY host) l WHERE host = h AND ts = t", latest},
 		{"SELECT id FROM m o JOIN (SELECT 'a' AS h) d ON host = h WHERE ts = (SELECT MAX(ts) FROM m WHERE host = o.host)", latest},
-		{"SELECT DISTINCT n, (SELECT MAX(id) FROM m WHERE host = o.host) FROM m o", "first 1 for each n, host | planned for each outer row"},
+		{"SELECT id FROM m o WHERE id < 50 AND ts IN (SELECT MAX(ts) FROM m WHERE host = o.host GROUP BY host)", latest},
 		{
-			"SELECT o.id, l.id FROM m o, LATERAL (SELECT id FROM m WHERE host = o.host ORDER BY ts DESC, id LIMIT 2) l WHERE o.id < 200",
-			"filter id < 200 | planned for each outer row",
+			"SELECT d.id, o.id FROM m d LEFT JOIN m o ON o.host = d.host AND o.ts = (SELECT MAX(ts) FROM m WHERE host = d.host) WHERE d.id < 2",
+			"filter id < 2 | " + latest,
+		},
+		{"SELECT DISTINCT n, (SELECT MAX(id) FROM m WHERE host = o.host) FROM m o WHERE id < 50", "filter id < 50; first 1 for each n, host | planned for each outer row"},
+		{
+			"SELECT o.id, l.id FROM m o, LATERAL (SELECT id FROM m WHERE host = o.host ORDER BY ts DESC, id LIMIT 2) l WHERE o.id < 150",
+			"filter id < 150 | planned for each outer row",
 		},
 
 		// These need more rows than their form suggests.

@@ -20,7 +20,7 @@ func (r *rewriter) nested(n sql.Node, correlated sql.ColSet) sql.Node {
 func (r *rewriter) derivedTable(n *plan.SubqueryAlias) sql.Node {
 	before := r.volatiles
 	table := n.WithScopeMapping(nil)
-	table.IsLateral, table.OuterScopeVisibility = false, !n.Correlated.Empty()
+	table.IsLateral, table.OuterScopeVisibility = false, !r.outer.Union(n.Correlated).Empty()
 	rewritten := r.withChildren(table, r.nested(n.Child, n.Correlated))
 	if r.volatiles > before {
 		if slices.Contains(r.volatileTables, n.Child) {

@@ -124,7 +124,7 @@ func (p planner) pushReduction(n sql.Node) (sql.Node, error) {
 		if ranked, err := p.pushRank(n); ranked != nil || err != nil {
 			return ranked, err
 		}
-		return p.pushLatestSubquery(n)
+		return p.pushLatestSubquery(n, n.Expression)
 	}
 	return nil, nil
 }

@@ -18,15 +18,13 @@ import (
 
 // pushLatestJoin handles the join of a table with its own "SELECT series, MAX(ts) GROUP BY series".
 func (p planner) pushLatestJoin(n *planfix.Join) (sql.Node, error) {
-	inner := n
-	if right := trace(n.Right()); n.Op.IsLeftOuter() && right.isPlain() && len(right.filters) == 0 {
-		// Without filters on the rows, the shared scan keeps all groups of the left side.
-		inner = &planfix.Join{JoinNode: plan.NewInnerJoin(n.Left(), n.Right(), n.Filter)}
-	}
-	j := traceJoin(inner)
+	j := traceJoin(n)
 	for r, rows := range j.traced {
 		for g, groups := range j.traced {
-			if shared := p.planLatest(rows, groups, j.filters); shared != nil && (inner == n || j.nodes[r] == n.Right()) {
+			if n.Op.IsLeftOuter() && (j.nodes[r] != n.Right() || len(rows.filters) > 0) {
+				continue // the shared scan would drop rows of the left side
+			}
+			if shared := p.planLatest(rows, groups, j.filters); shared != nil {
 				rewritten, err := j.withScan(n, r, shared)
 				if err == nil {
 					rewritten, err = j.withScan(rewritten, g, shared)
@@ -38,37 +36,36 @@ func (p planner) pushLatestJoin(n *planfix.Join) (sql.Node, error) {
 			}
 		}
 	}
-	return nil, nil
+	return p.pushLatestSubquery(n, n.Filter)
 }
 
 // pushLatestSubquery handles "(series, ts) IN (SELECT series, MAX(ts) …)", and a comparison of ts
-// with the MAX(ts) of a subquery, which may be correlated by the series.
-func (p planner) pushLatestSubquery(n *plan.Filter) (sql.Node, error) {
-	for _, f := range expression.SplitConjunction(n.Expression) {
+// with the MAX(ts) of a subquery, which may be correlated by the series. n is a filter or a join.
+func (p planner) pushLatestSubquery(n sql.Node, condition sql.Expression) (sql.Node, error) {
+	for _, f := range expression.SplitConjunction(condition) {
 		left, subquery := asSubqueryMatch(f)
 		if subquery == nil {
 			continue
 		}
-		j := traceJoin(n.Child)
-		if trace(n) != nil {
-			j = traceJoin(n) // the other conditions of n belong to its only table
-		}
-		if len(j.traced) == 0 {
-			break
-		}
+		j := traceJoin(n)
 		groups := j.traceSubquery(subquery)
 		if groups == nil {
 			continue
 		}
-		match := expression.NewEquals(j.resolve(left), expression.NewTuple(groups.fields...))
+		j.filters = append(j.filters, expression.NewEquals(j.resolve(left), expression.NewTuple(groups.fields...)))
 		for r, rows := range j.traced {
-			if shared := p.planLatest(rows, groups, []sql.Expression{match}); shared != nil {
-				filter, errFilter := withSubqueryScan(n.Expression, subquery, shared.as(groups.table))
+			if join, ok := n.(*planfix.Join); ok && join.Op.IsLeftOuter() && j.nodes[r] != join.Right() {
+				continue
+			}
+			if shared := p.planLatest(rows, groups, j.filters); shared != nil {
 				rewritten, err := j.withScan(n, r, shared)
-				if err = cmp.Or(err, errFilter); err != nil {
+				if err == nil {
+					rewritten, err = withSubqueryScan(rewritten, subquery, shared.as(groups.table))
+				}
+				if err != nil {
 					return nil, err
 				}
-				return p.rewrite(plan.NewFilter(filter, rewritten.Children()[0]))
+				return p.rewrite(rewritten)
 			}
 		}
 	}
@@ -88,16 +85,16 @@ func asSubqueryMatch(e sql.Expression) (left sql.Expression, subquery *plan.Subq
 	return nil, nil
 }
 
-// withSubqueryScan returns e with s in place of the table of subquery.
-func withSubqueryScan(e sql.Expression, subquery *plan.Subquery, s *scan) (sql.Expression, error) {
-	e, _, err := transform.Expr(e, func(e sql.Expression) (sql.Expression, transform.TreeIdentity, error) {
+// withSubqueryScan returns n with s in place of the table of subquery.
+func withSubqueryScan(n sql.Node, subquery *plan.Subquery, s *scan) (sql.Node, error) {
+	n, _, err := transform.OneNodeExpressions(n, func(e sql.Expression) (sql.Expression, transform.TreeIdentity, error) {
 		if e != subquery {
 			return e, transform.SameTree, nil
 		}
 		n, err := withScan(subquery.Query, s)
 		return subquery.WithQuery(n), transform.NewTree, err
 	})
-	return e, err
+	return n, err
 }
 
 // planLatest returns a scan of the rows with the extreme value of each series, if only such rows
@@ -128,6 +125,7 @@ func (p planner) planLatest(rows, groups *relation, match []sql.Expression) *sca
 // matchedSeries returns the columns that define the groups, by GROUP BY or by correlation, and the
 // other filters of the groups' input. It returns false unless rows are matched by all the columns.
 func matchedSeries(rows, groups *relation, match []sql.Expression) (series []query.Term, filters []sql.Expression, ok bool) {
+	match = slices.Concat(match, groups.input.filters)
 	for _, key := range groups.groupBy {
 		c, ok := key.(*columnRef)
 		if !ok || c.owner != groups.input || !equates(match, rows, c.Name(), c) {
@@ -141,10 +139,10 @@ func matchedSeries(rows, groups *relation, match []sql.Expression) (series []que
 		switch {
 		case !slices.ContainsFunc(columns, func(c *columnRef) bool { return c.owner != groups.input }):
 			filters = append(filters, f)
-		case len(columns) == 2 && own >= 0 && equates([]sql.Expression{f}, rows, columns[own].Name(), columns[own]):
-			series = append(series, columns[own].term())
-		default:
+		case own < 0 || len(equalTo([]sql.Expression{f}, columns[own])) == 0 || !equates(match, rows, columns[own].Name(), columns[own]):
 			return nil, nil, false
+		case !hasColumn(series, columns[own].Name()):
+			series = append(series, columns[own].term())
 		}
 	}
 	return series, filters, true
@@ -190,12 +188,18 @@ func (p planner) sharedConditions(ofRows, ofGroups []sql.Expression, series []qu
 	return conditions, true
 }
 
-// equates reports whether one of conditions requires the named column of rows to equal e.
+// equates reports whether conditions require the named column of rows to equal e, directly or by
+// way of a column of the same type.
 func equates(conditions []sql.Expression, rows *relation, name string, e sql.Expression) bool {
-	isPair := func(a, b sql.Expression) bool {
-		c, ok := a.(*columnRef)
-		return ok && c.owner == rows && c.Name() == name && b == e
-	}
+	return slices.ContainsFunc(equalTo(conditions, e), func(via *columnRef) bool {
+		return slices.ContainsFunc(append(equalTo(conditions, via), via), func(c *columnRef) bool {
+			return c.owner == rows && c.Name() == name && c.storedType == via.storedType
+		})
+	})
+}
+
+// equalTo returns the columns that one of conditions equates with e.
+func equalTo(conditions []sql.Expression, e sql.Expression) (columns []*columnRef) {
 	for _, c := range conditions {
 		_, ofTuples := c.(*expression.Equals)
 		if name, _ := asCall(c); name != "=" && !ofTuples {
@@ -203,12 +207,14 @@ func equates(conditions []sql.Expression, rows *relation, name string, e sql.Exp
 		}
 		a, b := elements(c.Children()[0]), elements(c.Children()[1])
 		for i := range min(len(a), len(b)) {
-			if isPair(a[i], b[i]) || isPair(b[i], a[i]) {
-				return true
+			if column, ok := a[i].(*columnRef); ok && b[i] == e {
+				columns = append(columns, column)
+			} else if column, ok := b[i].(*columnRef); ok && a[i] == e {
+				columns = append(columns, column)
 			}
 		}
 	}
-	return false
+	return columns
 }
 
 func elements(e sql.Expression) []sql.Expression {

@@ -217,8 +217,8 @@ func (r *relation) selected(n sql.Node) sql.Expression {
 	return nil
 }
 
-// joinInputs describes a chain of inner and left joins, or a single table. Only inner joins add
-// conditions to its filters.
+// joinInputs describes a chain of inner and left joins, or a single table. Its filters are the
+// conditions of the joins.
 type joinInputs struct {
 	relation
 	// nodes are the inputs that trace can describe, and traced has their relations.
@@ -226,15 +226,19 @@ type joinInputs struct {
 	traced []*relation
 }
 
-// traceJoin leaves out the right sides of outer joins. Their fields are impure.
-func traceJoin(n sql.Node) *joinInputs {
-	j, conditions := &joinInputs{}, []sql.Expression{}
-	var outer []sql.Expression
+// traceJoin describes the rows that the condition of the filter or join top sees. Left joins below
+// top add no filters, and the fields of their right sides are impure.
+func traceJoin(top sql.Node) *joinInputs {
+	var conditions, outer []sql.Expression
+	j, n := &joinInputs{}, top
+	if f, ok := top.(*plan.Filter); ok && trace(f) == nil {
+		n = f.Child
+	}
 	for n != nil {
 		input, isOptional := n, false
 		n = nil
 		if join, ok := input.(*planfix.Join); ok && !join.Op.IsFullOuter() {
-			if n, input, isOptional = join.Left(), join.Right(), join.Op.IsLeftOuter(); !isOptional {
+			if n, input, isOptional = join.Left(), join.Right(), join.Op.IsLeftOuter() && join != top; !isOptional {
 				conditions = append(conditions, expression.SplitConjunction(join.Filter)...)
 			}
 		}
