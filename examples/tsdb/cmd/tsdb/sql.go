@@ -85,16 +85,25 @@ func isTerminal(in io.Reader) bool {
 	return err == nil && info.Mode()&os.ModeCharDevice != 0
 }
 
+// readScript decodes a file by its byte order mark. Without one, the bytes stay as they are.
+func readScript(in io.Reader) (string, error) {
+	text, err := io.ReadAll(transform.NewReader(in, unicode.BOMOverride(transform.Nop)))
+	if err != nil {
+		return "", err
+	}
+	if slices.Contains(text[:min(len(text), 2)], 0) {
+		return "", errors.New("the input looks like UTF-32, or UTF-16 without a byte order mark: save it as UTF-8")
+	}
+	return string(text), nil
+}
+
 // runScript reads statements from in and executes them until one fails.
 func (c *sqlCommand) runScript(ctx context.Context, conn *sql.Conn, in io.Reader) error {
-	text, err := io.ReadAll(transform.NewReader(in, unicode.BOMOverride(transform.Nop)))
+	text, err := readScript(in)
 	if err != nil {
 		return err
 	}
-	if slices.Contains(text[:min(len(text), 2)], 0) {
-		return errors.New("the input looks like UTF-32, or UTF-16 without a byte order mark: save it as UTF-8")
-	}
-	statements, rest := splitStatements(string(text))
+	statements, rest := splitStatements(text)
 	if strings.TrimSpace(rest) != "" {
 		statements = append(statements, rest)
 	}

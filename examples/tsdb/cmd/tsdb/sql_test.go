@@ -25,12 +25,38 @@ func TestSplitStatements(t *testing.T) {
 		{"select /* ; */ 1;", []string{"select /* ; */ 1"}, ""},
 		{"-- only a comment\n", nil, ""},
 		{"select 'open; ", nil, "select 'open; "},
+		{"-- c\ra;\r# it's\rb '\r';\r--it's\rc", []string{"-- c\na", "# it's\nb '\r'"}, "\n--it's\nc"},
+		{"a --\r\n; b --\t;\r\n;", []string{"a --", "b --\t;"}, ""},
 		{"/* open ;", nil, "/* open ;"},
 		{"'\\", nil, "'\\"},
 	} {
 		got, rest := splitStatements(c.text)
 		if diff := cmp.Diff(c.want, got); diff != "" || rest != c.rest {
 			t.Errorf("%q: rest %q, want %q; statements:\n%s", c.text, rest, c.rest, diff)
+		}
+	}
+}
+
+// FuzzSplitStatements checks that the kind of line end doesn't change the statements.
+func FuzzSplitStatements(f *testing.F) {
+	f.Add("-- c\nselect ';\n'; # d\n/* ; */ select `a`;\n--e\nselect 2")
+	f.Fuzz(func(t *testing.T, text string) {
+		split := func(lineEnd string) string {
+			statements, rest := splitStatements(strings.NewReplacer("\r", lineEnd, "\n", lineEnd).Replace(text))
+			return strings.ReplaceAll(strings.Join(append(statements, rest), "|"), "\r", "\n")
+		}
+		if lf, cr := split("\n"), split("\r"); lf != cr {
+			t.Errorf("with LF %q, with CR %q", lf, cr)
+		}
+	})
+}
+
+func TestReadScript(t *testing.T) {
+	for file, want := range map[string]string{
+		"ä\xff": "ä\xff", "\xef\xbb\xbfä": "ä", "\xff\xfe\xe4\x00": "ä", "\xfe\xff\x00\xe4": "ä", "#\x00": "", "\xff\xfe\x00\x00#\x00\x00\x00": "",
+	} {
+		if got, err := readScript(strings.NewReader(file)); got != want || (err != nil) != (want == "") {
+			t.Errorf("%q: %q, %v, want %q", file, got, err, want)
 		}
 	}
 }

@@ -41,11 +41,16 @@ func open(t *testing.T, addr string, params ...string) *sql.DB {
 // serveAt starts a server over the store and returns its address.
 func serveAt(t *testing.T, store Store) string {
 	t.Helper()
+	return serveWithLimits(t, store, StatementLimits{})
+}
+
+func serveWithLimits(t *testing.T, store Store, limits StatementLimits) string {
+	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := New(l, store, Encryption{}, slog.New(slog.DiscardHandler))
+	s, err := NewWithLimits(l, store, Encryption{}, limits, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -24,11 +24,13 @@ const (
 // Account is a connection's use of a Budget.
 type Account struct {
 	budget *Budget
-	// produced counts the bytes of the current statement. sent is its value when rows last left.
-	produced, sent atomic.Int64
-	reserved       atomic.Int64
-	kept           map[string]int64
-	keptBytes      int64
+	// produced counts the bytes of the current statement.
+	produced atomic.Int64
+	// unsent and items estimate the bytes, and the rows and values, since the last call of Sent.
+	unsent, items atomic.Int64
+	reserved      atomic.Int64
+	kept          map[string]int64
+	keptBytes     int64
 }
 
 // Open returns the account for a new connection. The caller must call Reset at the end.
@@ -53,6 +55,8 @@ func Use(ctx context.Context, bytes int64) error {
 	if a == nil || a.produced.Add(bytes)%step >= bytes {
 		return nil
 	}
+	a.unsent.Add(max(step, bytes))
+	a.items.Add(step / bytes)
 	return cmp.Or(ctx.Err(), a.check(bytes, false))
 }
 
@@ -95,13 +99,16 @@ func (a *Account) Admit(bytes int64) error {
 func (a *Account) setReserved(bytes int64) { a.budget.reserved.Add(bytes - a.reserved.Swap(bytes)) }
 
 // Sent reports that rows have left. A statement that streams its result counts as small.
-func (a *Account) Sent() { a.sent.Store(a.produced.Load()) }
+func (a *Account) Sent() {
+	a.unsent.Store(0)
+	a.items.Store(0)
+}
 
 // Release ends the current statement.
 func (a *Account) Release() {
 	a.setReserved(0)
 	a.produced.Store(0)
-	a.sent.Store(0)
+	a.Sent()
 }
 
 // Keep sets the size of something that outlasts its statement. 0 removes it. All connections together

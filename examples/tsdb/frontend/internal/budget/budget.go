@@ -68,10 +68,10 @@ func (a *Account) check(more int64, reserve bool) error {
 	defer b.measuring.Unlock()
 	b.limitGarbage()
 	limit := b.limit()
-	produced, others := a.produced.Load()-a.sent.Load()+more, b.reserved.Load()-a.reserved.Load()
+	produced, others := a.unsent.Load()+more, b.reserved.Load()-a.reserved.Load()
 	allowed := limit + max(0, limit/4-produced) - more - others
-	if heapBytes() > allowed+limit/8 { // the eighth is for garbage, and spaces the collections
-		if runtime.GC(); heapBytes() > allowed {
+	if a.heapBytes() > allowed+limit/8 { // the eighth is for garbage, and spaces the collections
+		if runtime.GC(); a.heapBytes() > allowed {
 			return b.exhausted()
 		}
 	}
@@ -87,9 +87,22 @@ func (b *Budget) exhausted() error {
 		humanize.IBytes(uint64(b.limit())))
 }
 
-// heapBytes returns the size of all objects, including garbage, and of all stacks.
-func heapBytes() int64 {
-	samples := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
+// sliceEntryBytes is the size of a row in a slice of rows.
+const sliceEntryBytes = 24
+
+// heapBytes returns the size of all objects, including garbage, and of all stacks. It adds room for
+// slices of the statement's items to grow: a slice is copied at once, and leaves a gap behind.
+func (a *Account) heapBytes() int64 {
+	samples := []metrics.Sample{
+		{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"},
+		{Name: "/gc/heap/allocs-by-size:bytes"}, {Name: "/gc/heap/frees-by-size:bytes"},
+	}
 	metrics.Read(samples)
-	return int64(samples[0].Value.Uint64() + samples[1].Value.Uint64())
+	objects, stacks := int64(samples[0].Value.Uint64()), int64(samples[1].Value.Uint64())
+	allocated, freed := samples[2].Value.Float64Histogram(), samples[3].Value.Float64Histogram()
+	large := objects
+	for i := range len(allocated.Counts) - 1 { // the last bucket has no upper bound
+		large -= int64(allocated.Counts[i]-freed.Counts[i]) * int64(allocated.Buckets[i+1]-1)
+	}
+	return objects + stacks + 3*min(large, a.items.Load()*sliceEntryBytes)
 }

@@ -127,6 +127,9 @@ func (r *relation) resolve(e sql.Expression) sql.Expression {
 				break
 			}
 			outer, ok := r.fields[e.Index()].(outerValue)
+			if isLarge(r.fields[e.Index()]) {
+				break
+			}
 			if !ok {
 				return r.fields[e.Index()], transform.NewTree, nil
 			}
@@ -141,6 +144,17 @@ func (r *relation) resolve(e sql.Expression) sql.Expression {
 		return e
 	}
 	return resolved
+}
+
+// maxFieldNodes bounds the expression that replaces a field. Each derived table could double it.
+const maxFieldNodes = 200
+
+func isLarge(e sql.Expression) bool {
+	nodes := 0
+	return transform.InspectExpr(e, func(sql.Expression) bool {
+		nodes++
+		return nodes > maxFieldNodes
+	})
 }
 
 func (r *relation) resolveAll(list []sql.Expression) []sql.Expression {

@@ -1,17 +1,21 @@
 package syntax
 
 import (
+	"math"
 	"slices"
 	"strings"
 )
 
 // The depth that a token adds, in twentieths of a level. A chain of ORs becomes a balanced tree after
-// parsing. The time to plan a chain of tables grows with the cube of its length.
+// parsing.
 const (
 	orDepth    = 1
 	levelDepth = 20
-	tableDepth = 50 * levelDepth
 )
+
+// tableLevels is what a join, a set operation or a WITH query counts. The time to plan a chain of them
+// is at least quadratic.
+const tableLevels = 50
 
 // The bytes that parsing and planning need.
 const (
@@ -34,12 +38,41 @@ type Cost struct {
 // group is the text in one pair of parentheses. Its depth is at most the sum of the longest chains.
 type group struct {
 	// operators is the current chain of operators, and terms the current chain of AND and OR.
-	operators, terms                         int
-	maxOperators, maxTerms, maxInner, tables int
-	listsTables, hasCase, afterOperand       bool
+	operators, terms                 int
+	maxOperators, maxTerms, maxInner int
+	// tables counts the links between tables.
+	tables, maxInnerTables int
+	// These are the most typings of a group in the select list, and in other clauses.
+	selectedTypings, otherTypings int
+	// clause is the keyword of the current clause, or empty in an expression.
+	clause                string
+	hasCase, afterOperand bool
 }
 
-func (g *group) depth() int { return levelDepth + g.maxOperators + g.maxTerms + g.maxInner + g.tables }
+func (g *group) depth() int { return levelDepth + g.maxOperators + g.maxTerms + g.maxInner }
+
+// enclose adds a group that has ended.
+func (g *group) enclose(inner *group) {
+	g.maxInner, g.maxInnerTables = max(g.maxInner, inner.depth()), max(g.maxInnerTables, inner.tables+inner.maxInnerTables)
+	if g.clause == "select" {
+		g.selectedTypings = max(g.selectedTypings, inner.typings())
+	} else {
+		g.otherTypings = max(g.otherTypings, inner.typings())
+	}
+}
+
+// typings estimates how often the engine derives the type of the innermost subquery. It does so twice
+// for each enclosing select list, and four times for an operand. Each time counts as a level.
+func (g *group) typings() int {
+	if g.clause == "" {
+		return g.otherTypings
+	}
+	factor := 2
+	if g.maxOperators > 0 {
+		factor = 4
+	}
+	return max(1, g.otherTypings, factor*min(g.selectedTypings, math.MaxInt32/factor))
+}
 
 func (g *group) add(token string) {
 	is := func(words ...string) bool {
@@ -52,8 +85,8 @@ func (g *group) add(token string) {
 	switch g.afterOperand = isOperand; {
 	case token == ",":
 		g.operators, g.terms, g.hasCase = 0, 0, false
-		if g.listsTables {
-			g.tables += tableDepth
+		if g.clause == "from" || g.clause == "with" {
+			g.tables++
 		}
 	case token[0] < 'A': // no keyword
 	case is("or") && !g.hasCase:
@@ -63,11 +96,9 @@ func (g *group) add(token string) {
 	case is("case"):
 		g.hasCase = true
 	case is("join", "straight_join", "union", "intersect", "except"):
-		g.tables += tableDepth
-	case is("from", "with", "window"):
-		g.listsTables = true
-	case is("select", "by", "values"):
-		g.listsTables = false
+		g.tables++
+	case is("select", "with"), g.clause != "" && is("from", "where", "by", "values"):
+		g.clause = strings.ToLower(token)
 	}
 	g.maxOperators, g.maxTerms = max(g.maxOperators, g.operators), max(g.maxTerms, g.terms)
 }
@@ -76,12 +107,14 @@ func (g *group) add(token string) {
 // a stack overflow ends the process. Measure may stop early at a depth above maxDepth.
 func Measure(text string, maxDepth int) (c Cost) {
 	open := make([]group, 1, 8)
+	levels := 0
 	closeTo := func(n int) {
 		for i := len(open) - 1; i >= n; i-- {
-			open[i-1].maxInner = max(open[i-1].maxInner, open[i].depth())
+			open[i-1].enclose(&open[i])
 		}
 		open = open[:n]
-		c.Depth = max(c.Depth, open[0].depth()/levelDepth)
+		levels = max(levels, open[0].depth()/levelDepth)
+		c.Depth = max(c.Depth, levels, (open[0].tables+open[0].maxInnerTables)*tableLevels, open[0].typings())
 	}
 	var tokens, maxTokens int64
 	for rest := text; rest != "" && len(open) <= maxDepth; {
@@ -105,7 +138,7 @@ func Measure(text string, maxDepth int) (c Cost) {
 		}
 	}
 	closeTo(1)
-	c.Bytes = int64(len(text))*BytesPerByte + maxTokens*bytesPerToken + int64(c.Depth)*bytesPerLevel
+	c.Bytes = int64(len(text))*BytesPerByte + maxTokens*bytesPerToken + int64(levels)*bytesPerLevel
 	return c
 }
 

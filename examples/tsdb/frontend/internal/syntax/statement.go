@@ -156,6 +156,9 @@ func (t translator) query(s ast.SelectStatement) ast.SelectStatement {
 
 func (t translator) operands(s *ast.SetOp) {
 	t = t.enterWith(s.With)
+	if !t.with.Recursive {
+		splitChain(s)
+	}
 	s.Left, s.Right = t.query(s.Left), t.query(s.Right)
 }
 

@@ -2,6 +2,7 @@ package syntax
 
 import (
 	"fmt"
+	"strings"
 
 	ast "github.com/dolthub/vitess/go/vt/sqlparser"
 )
@@ -28,6 +29,22 @@ func allColumns(table *ast.Subquery, s ast.SelectStatement) (items ast.SelectExp
 		}
 	}
 	return ast.SelectExprs{&ast.StarExpr{}}
+}
+
+// maxUnionChain is the longest chain of equal unions that the engine plans. Its time is cubic.
+const maxUnionChain = 16
+
+// splitChain turns a long chain of equal unions into the union of its halves.
+func splitChain(s *ast.SetOp) {
+	var links []*ast.SetOp
+	for l, ok := s.Left.(*ast.SetOp); ok && l.Type == s.Type && l.With == nil && l.OrderBy == nil && l.Limit == nil; l, ok = l.Left.(*ast.SetOp) {
+		links = append(links, l)
+	}
+	if len(links) > maxUnionChain && strings.HasPrefix(s.Type, ast.UnionStr) {
+		above, middle := links[len(links)/2-1], links[len(links)/2]
+		above.Left = middle.Right
+		s.Left, s.Right = middle.Left, &ast.SetOp{Type: s.Type, Left: s.Left, Right: s.Right}
+	}
 }
 
 func columnName(i int) ast.ColIdent { return ast.NewColIdent(fmt.Sprint("column_", i)) }
