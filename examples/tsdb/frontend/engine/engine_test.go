@@ -21,14 +21,14 @@ func TestMain(m *testing.M) {
 }
 
 // serve starts a server over the store and returns a client of it.
-func serve(t *testing.T, store Store) *sql.DB {
+func serve(t testing.TB, store Store) *sql.DB {
 	t.Helper()
 	return open(t, serveAt(t, store))
 }
 
 // open returns a client of the server at addr. params are parameters of the driver in the form
 // "name=value".
-func open(t *testing.T, addr string, params ...string) *sql.DB {
+func open(t testing.TB, addr string, params ...string) *sql.DB {
 	t.Helper()
 	db, err := sql.Open("mysql", fmt.Sprintf("root@tcp(%s)/public?%s", addr, strings.Join(params, "&")))
 	if err != nil {
@@ -39,12 +39,12 @@ func open(t *testing.T, addr string, params ...string) *sql.DB {
 }
 
 // serveAt starts a server over the store and returns its address.
-func serveAt(t *testing.T, store Store) string {
+func serveAt(t testing.TB, store Store) string {
 	t.Helper()
 	return serveWithLimits(t, store, StatementLimits{})
 }
 
-func serveWithLimits(t *testing.T, store Store, limits StatementLimits) string {
+func serveWithLimits(t testing.TB, store Store, limits StatementLimits) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -63,7 +63,7 @@ func serveWithLimits(t *testing.T, store Store, limits StatementLimits) string {
 	return l.Addr().String()
 }
 
-func exec(t *testing.T, db *sql.DB, statement string) {
+func exec(t testing.TB, db *sql.DB, statement string) {
 	t.Helper()
 	if _, err := db.Exec(statement); err != nil {
 		t.Fatalf("%s: %v", statement, err)

@@ -90,7 +90,6 @@ func TestMemoryLimit(t *testing.T) {
 		"SELECT * FROM t a, t b ORDER BY b.n",
 		texts + " ORDER BY 1 LIMIT 1000000000",
 		texts + " GROUP BY 1",
-		texts + " UNION SELECT ''", // fails after its first rows
 		"SELECT '' INTERSECT " + texts,
 		"SELECT '' IN (" + texts + ")",
 		"SELECT 1 FROM (" + texts + ") x JOIN (" + texts + ") y USING (s)",
@@ -111,6 +110,8 @@ func TestMemoryLimit(t *testing.T) {
 		}
 	}
 	exec(t, db, "SELECT CONCAT(a.n, SPACE(2000)) FROM t a, t b WHERE b.n < 50") // 100 MB that stream
+	// The error also arrives after the first rows.
+	execFails(t, db, texts+" UNION SELECT ''", "--max-sql-memory")
 }
 
 func TestMemoryOfSessions(t *testing.T) {

@@ -1,10 +1,13 @@
 package expr
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
 	"github.com/dolthub/go-mysql-server/sql"
+
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/budget"
 )
 
 // InSubquery is "left operator ANY (SELECT …)". IN has the operator "=", and left may be a row.
@@ -73,7 +76,7 @@ func (in *InSubquery) load(ctx *sql.Context, row sql.Row) error {
 			values = []Value{result}
 		}
 		values, key, err := in.convert(values, in.right.shapes)
-		if err != nil {
+		if err = cmp.Or(err, budget.Use(ctx, budget.RowSize(values))); err != nil {
 			return err
 		}
 		if slices.Contains(values, nil) {

@@ -8,6 +8,8 @@ import (
 
 	"github.com/dolthub/go-mysql-server/sql"
 	ast "github.com/dolthub/vitess/go/vt/sqlparser"
+
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/budget"
 )
 
 // Frame is the frame of a window. For ROWS, the offset of a bound is a number of rows. For RANGE,
@@ -20,6 +22,10 @@ type Frame struct {
 
 // EvalWindow returns the value of a window function for each row.
 func (a *Aggregate) EvalWindow(ctx *sql.Context, rows []sql.Row) (results []Value, err error) {
+	const bytesPerRow = 100
+	if err := budget.Reserve(ctx, int64(len(rows))*bytesPerRow); err != nil {
+		return nil, err
+	}
 	operands, order := make([][]Value, len(rows)), make([]int, len(rows))
 	for i, row := range rows {
 		if operands[i], err = a.operands.eval(ctx, row); err != nil {
@@ -36,8 +42,9 @@ func (a *Aggregate) EvalWindow(ctx *sql.Context, rows []sql.Row) (results []Valu
 		}
 		for i := range p.rows {
 			p.advance(i)
-			if results[order[i]], err = p.value(ctx, i); err != nil || ctx.Err() != nil {
-				return nil, cmp.Or(err, ctx.Err())
+			results[order[i]], err = p.value(ctx, i)
+			if err = cmp.Or(err, ctx.Err(), budget.Use(ctx, budget.Size(results[order[i]]))); err != nil {
+				return nil, err
 			}
 			if a.result.kind == kindDecimal {
 				results[order[i]] = round(results[order[i]], a.result.scale) // as MySQL does
