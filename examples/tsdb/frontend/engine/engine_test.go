@@ -17,7 +17,8 @@ import (
 
 func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("github.com/golang/glog.(*loggingT).flushDaemon"),
-		goleak.IgnoreAnyFunction("github.com/dolthub/vitess/go/mysql.init.0.func1"))
+		goleak.IgnoreAnyFunction("github.com/dolthub/vitess/go/mysql.init.0.func1"),
+		goleak.IgnoreAnyFunction("os/signal.NotifyContext.func1")) // of go test -fuzz
 }
 
 // serve starts a server over the store and returns a client of it.

@@ -96,6 +96,8 @@ func TestMemoryLimit(t *testing.T) {
 		"SELECT RANK() OVER (ORDER BY s) FROM (" + texts + ") x",
 		"SELECT GROUP_CONCAT(s) FROM (" + texts + ") x",
 		"SELECT JSON_ARRAYAGG(SPACE(500000)) FROM t",
+		"SELECT JSON_ARRAYAGG(a.n) OVER (ROWS 5000 PRECEDING) IS NULL FROM t a, t b WHERE b.n < 5",
+		"SELECT JSON_PRETTY('" + nest("[", "1", "]", 9000) + "') IS NULL",
 		"SELECT SPACE(1000000) FROM t",
 		"SELECT " + series("SPACE(1000000 + %[1]d)", 200, ","),
 		"SELECT REPLACE(SPACE(20000), ' ', SPACE(20000)) = ''",
@@ -112,6 +114,15 @@ func TestMemoryLimit(t *testing.T) {
 	exec(t, db, "SELECT CONCAT(a.n, SPACE(2000)) FROM t a, t b WHERE b.n < 50") // 100 MB that stream
 	// The error also arrives after the first rows.
 	execFails(t, db, texts+" UNION SELECT ''", "--max-sql-memory")
+}
+
+func TestCountsInWellKnownBinary(t *testing.T) {
+	db := serve(t, newMemoryStore())
+	execFails(t, db, "SELECT ST_GEOMFROMWKB(x'0102000000ffffffff"+strings.Repeat("00", 32)+"')", "invalid GIS data")
+	const shapes = "GEOMETRYCOLLECTION(POINT(1 2),MULTIPOLYGON(((0 0,0 1,1 1,0 0))))"
+	if got := query(t, db, "SELECT ST_ASTEXT(ST_GEOMFROMWKB(ST_ASWKB(ST_GEOMFROMTEXT(?))))", shapes); got != shapes {
+		t.Errorf("got %s", got)
+	}
 }
 
 func TestMemoryOfSessions(t *testing.T) {

@@ -19,6 +19,8 @@ func sizeAt(v any, depth int64) int64 {
 		size += int64(len(v))
 	case []byte:
 		size += int64(len(v))
+	case types.GeometryValue:
+		size += int64(len(v.Serialize()))
 	case types.JSONDocument:
 		return sizeAt(v.Val, depth)
 	case types.JsonArray:

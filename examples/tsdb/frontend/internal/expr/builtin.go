@@ -52,7 +52,7 @@ func builtin(c *Call) Value {
 			row[i] = toEngine(c.as(i, s), s)
 		}
 	}
-	if c.err != nil || c.builtin == nil && !c.instantiate() {
+	if c.checkAllocations(); c.err != nil || c.builtin == nil && !c.instantiate() {
 		return nil
 	}
 	return c.check(c.builtin.Eval(c.ctx, row))

@@ -164,22 +164,6 @@ func (c *Call) check(v Value, err error) Value {
 	return v
 }
 
-// reserve reports whether the call may allocate so many bytes. Otherwise the call fails.
-func (c *Call) reserve(bytes int64) bool {
-	c.fail(budget.Reserve(c.ctx, bytes))
-	return c.err == nil
-}
-
-func workFactor(name string) int64 {
-	switch {
-	case name == "in":
-		return 2
-	case strings.Contains(name, "json") || strings.HasPrefix(name, "regexp"):
-		return 128 // each character can become a node or a match
-	}
-	return 16
-}
-
 // refuse fails the call for a case of its function.
 func (c *Call) refuse(when, instead string) Value {
 	return c.fail(Refuse(strings.ToUpper(c.name)+" "+when, instead))

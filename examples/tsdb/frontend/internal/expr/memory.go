@@ -1,0 +1,76 @@
+package expr
+
+import (
+	"encoding/binary"
+	"strings"
+
+	"github.com/dolthub/go-mysql-server/sql"
+	"github.com/dolthub/go-mysql-server/sql/types"
+
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/budget"
+)
+
+// reserve reports whether the call may allocate so many bytes. Otherwise the call fails.
+func (c *Call) reserve(bytes int64) bool {
+	c.fail(budget.Reserve(c.ctx, bytes))
+	return c.err == nil
+}
+
+func workFactor(name string) int64 {
+	switch {
+	case name == "in":
+		return 2
+	case strings.Contains(name, "json") || strings.HasPrefix(name, "regexp"):
+		return 128 // each character can become a node or a match
+	}
+	return 16
+}
+
+// checkAllocations precedes a function of the engine. Some allocate far more than their arguments.
+func (c *Call) checkAllocations() {
+	switch {
+	case c.name == "json_pretty":
+		document, _, err := types.JSON.Convert(c.ctx, c.get(0))
+		if err == nil { // otherwise the function fails
+			c.reserve(16 * budget.Size(document))
+		}
+	case strings.HasSuffix(c.name, "fromwkb") && c.get(0) != nil:
+		if _, ok := skipGeometry([]byte(c.bytes(0)), 0); !ok {
+			c.fail(sql.ErrInvalidGISData.New(c.name))
+		}
+	}
+}
+
+const maxGeometryDepth = 100
+
+// skipGeometry returns what follows the first geometry in well-known binary. It returns false if a
+// count exceeds the data, because the engine allocates by the counts.
+func skipGeometry(data []byte, depth int) (rest []byte, ok bool) {
+	isBig, id, err := types.DeserializeWKBHeader(data)
+	if err != nil || depth > maxGeometryDepth {
+		return nil, false
+	}
+	var order binary.ByteOrder = binary.LittleEndian
+	if isBig {
+		order = binary.BigEndian
+	}
+	return skipParts(data[types.WKBHeaderSize:], id, order, depth)
+}
+
+func skipParts(data []byte, id uint32, order binary.ByteOrder, depth int) (rest []byte, ok bool) {
+	if id == types.WKBPointID || len(data) < types.CountSize {
+		return data[min(len(data), types.PointSize):], len(data) >= types.PointSize
+	}
+	rest, ok = data[types.CountSize:], true
+	for count := order.Uint32(data); count > 0 && ok; count-- {
+		switch id {
+		case types.WKBLineID:
+			rest, ok = skipParts(rest, types.WKBPointID, order, depth)
+		case types.WKBPolyID:
+			rest, ok = skipParts(rest, types.WKBLineID, order, depth)
+		default:
+			rest, ok = skipGeometry(rest, depth+1)
+		}
+	}
+	return rest, ok
+}
