@@ -130,30 +130,43 @@ func appendValue(c *tsdbpb.ColumnValues, row int, v any) int {
 
 // IsNull reports whether the value of a column in the given row is NULL.
 func IsNull(c *tsdbpb.ColumnValues, row int) bool {
-	return row/8 < len(c.GetNulls()) && c.GetNulls()[row/8]&(1<<(row%8)) != 0
+	_, ok := entryOf(c, row)
+	return !ok
+}
+
+// entryOf returns the position of a row in the list of c, or false for NULL.
+func entryOf(c *tsdbpb.ColumnValues, row int) (int, bool) {
+	if isSparse(c) {
+		return slices.BinarySearch(c.GetSparseRows(), uint32(row))
+	}
+	return row, row/8 >= len(c.GetNulls()) || c.GetNulls()[row/8]&(1<<(row%8)) == 0
 }
 
 // Value returns the value of c in the given row, or nil for NULL. c must come from a Builder, or
 // from a batch that passed Check or CheckShape.
 func Value(c *tsdbpb.ColumnValues, row int) any {
-	if IsNull(c, row) {
-		return nil
+	if entry, ok := entryOf(c, row); ok {
+		return entryValue(c, entry)
 	}
+	return nil
+}
+
+func entryValue(c *tsdbpb.ColumnValues, entry int) any {
 	switch c.GetType() {
 	case metasrvpb.DataType_DATA_TYPE_BOOL:
-		return c.GetBools()[row]
+		return c.GetBools()[entry]
 	case metasrvpb.DataType_DATA_TYPE_INT64:
-		return c.GetInt64S()[row]
+		return c.GetInt64S()[entry]
 	case metasrvpb.DataType_DATA_TYPE_UINT64:
-		return c.GetUint64S()[row]
+		return c.GetUint64S()[entry]
 	case metasrvpb.DataType_DATA_TYPE_FLOAT64:
-		return c.GetFloat64S()[row]
+		return c.GetFloat64S()[entry]
 	case metasrvpb.DataType_DATA_TYPE_STRING:
-		return c.GetStrings()[row]
+		return c.GetStrings()[entry]
 	case metasrvpb.DataType_DATA_TYPE_BYTES:
-		return c.GetByteStrings()[row]
+		return c.GetByteStrings()[entry]
 	case metasrvpb.DataType_DATA_TYPE_TIMESTAMP:
-		return c.GetTimestamps()[row]
+		return c.GetTimestamps()[entry]
 	}
 	return nil
 }
@@ -167,7 +180,11 @@ func CheckShape(b *tsdbpb.RowBatch) error {
 		if !known {
 			return metasrv.InvalidArgument("rows", "column %q has the unknown type %s", c.GetName(), c.GetType())
 		}
-		if n != rows {
+		if isSparse(c) {
+			if n != len(c.GetSparseRows()) || !hasValidRows(c, b.GetRowCount()) {
+				return metasrv.InvalidArgument("rows", "column %q has invalid sparse rows", c.GetName())
+			}
+		} else if n != rows {
 			return metasrv.InvalidArgument("rows", "column %q has %d values of type %s for %d rows",
 				c.GetName(), n, c.GetType(), rows)
 		}
@@ -238,12 +255,8 @@ func checkColumn(c *tsdbpb.ColumnValues, column *metasrvpb.Column, schema *metas
 	case c.GetType() != column.GetType():
 		return metasrv.InvalidArgument("rows", "column %q is %s, not %s", name, column.GetType(), c.GetType())
 	}
-	if needed {
-		for _, bits := range c.GetNulls() {
-			if bits != 0 {
-				return metasrv.InvalidArgument("rows", "column %q can't be NULL", name)
-			}
-		}
+	if needed && (isSparse(c) || slices.ContainsFunc(c.GetNulls(), func(bits byte) bool { return bits != 0 })) {
+		return metasrv.InvalidArgument("rows", "column %q can't be NULL", name)
 	}
 	if slices.ContainsFunc(c.GetFloat64S(), math.IsNaN) {
 		return metasrv.InvalidArgument("rows", "column %q contains NaN", name)

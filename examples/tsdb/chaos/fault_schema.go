@@ -23,7 +23,7 @@ var catalogFaults = []fault{
 
 const (
 	// fixedColumns is the number of columns with which the table "latest" is created.
-	fixedColumns = 3
+	fixedColumns = 4
 	// markedRows is the number of rows that get a value in its extra column.
 	markedRows = 8
 )
@@ -122,9 +122,9 @@ func (f *faultInjector) checkAndMarkColumn(ctx context.Context, db *sql.DB) erro
 	}
 	c, rows := f.columns.current, make([]string, markedRows)
 	for i := range rows {
-		rows[i] = fmt.Sprintf("(%d, %d, '%s')", numWriters+i, c.GetId(), c.GetComment())
+		rows[i] = fmt.Sprintf("(%d, %d, '2026-01-01 00:00:00', '%s')", numWriters+i, c.GetId(), c.GetComment())
 	}
-	_, err := db.ExecContext(ctx, fmt.Sprintf("INSERT INTO latest (writer, k, %s) VALUES %s", c.GetName(), strings.Join(rows, ", ")))
+	_, err := db.ExecContext(ctx, fmt.Sprintf("INSERT INTO latest (writer, k, ts, %s) VALUES %s", c.GetName(), strings.Join(rows, ", ")))
 	f.columns.written = err == nil
 	return err
 }

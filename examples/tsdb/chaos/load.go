@@ -29,8 +29,9 @@ const (
 const createEventsTableSQL = `CREATE TABLE events (writer BIGINT NOT NULL, seq BIGINT NOT NULL, note VARCHAR(64))
   COMMENT 'replicas=3' PARTITION BY KEY (writer) PARTITIONS 8`
 
-const createLatestTableSQL = `CREATE TABLE latest (writer BIGINT NOT NULL, k BIGINT NOT NULL, v BIGINT, PRIMARY KEY (writer, k))
-  COMMENT 'replicas=2' PARTITION BY KEY (writer) PARTITIONS 4`
+// Once "latest" has been altered, its new replicas are chunked, because the time is in its key.
+const createLatestTableSQL = `CREATE TABLE latest (writer BIGINT NOT NULL, k BIGINT NOT NULL, ts DATETIME NOT NULL, v BIGINT,
+  PRIMARY KEY (writer, k, ts)) COMMENT 'replicas=2' PARTITION BY KEY (writer) PARTITIONS 4`
 
 // totalRegions is the number of regions with which the tables are created.
 const totalRegions = 8 + 4 + 2
@@ -97,7 +98,7 @@ func (l *workload) writeEventsTable(ctx context.Context, w int) {
 func (l *workload) writeLatestTable(ctx context.Context, w int) {
 	l.runWriter(ctx, w, func(_ *rand.Rand, frontend int) error {
 		key, value := l.overwriteHistories[w].nextWrite()
-		err := l.exec(frontend, fmt.Sprintf("INSERT INTO latest (writer, k, v) VALUES (%d, %d, %d)", w, key, value))
+		err := l.exec(frontend, fmt.Sprintf("INSERT INTO latest (writer, k, ts, v) VALUES (%d, %d, '2026-01-01 00:00:00', %d)", w, key, value))
 		l.overwriteHistories[w].recordOutcome(key, value, err == nil)
 		return err
 	})
@@ -118,7 +119,11 @@ func (l *workload) runWriter(ctx context.Context, w int, writeOne func(random *r
 func insertEventsSQL(w, first, n int) string {
 	rows := make([]string, n)
 	for i := range rows {
-		rows[i] = fmt.Sprintf("(%d, %d, 'row %d of writer %d')", w, first+i, first+i, w)
+		note := "NULL" // makes the column sparse, which earlier releases don't know
+		if i == 0 {
+			note = fmt.Sprintf("'row %d of writer %d'", first, w)
+		}
+		rows[i] = fmt.Sprintf("(%d, %d, %s)", w, first+i, note)
 	}
 	return "INSERT INTO events VALUES " + strings.Join(rows, ", ")
 }

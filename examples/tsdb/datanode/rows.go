@@ -94,7 +94,7 @@ func (s *Service) Replicate(ctx context.Context, request *tsdbpb.ReplicateReques
 	}
 	return &tsdbpb.ReplicateResponse{
 		Matched: true, End: &tsdbpb.Position{Epoch: ack.GetLogEpoch(), Seq: ack.GetLogSequence()},
-		Incarnation: ack.GetIncarnation(), SchemaVersion: ack.GetSchemaVersion(),
+		Incarnation: ack.GetIncarnation(), SchemaVersion: ack.GetSchemaVersion(), ReadsSparseRows: true,
 	}, nil
 }
 

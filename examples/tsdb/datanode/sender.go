@@ -41,6 +41,8 @@ type sender struct {
 	retainFrom atomic.Uint64
 	// sizer adapts the message size to the follower's throughput.
 	sizer batchSizer
+	// readsSparseRows is from the follower's last response.
+	readsSparseRows bool
 }
 
 // catchUp compares the logs, sends missing writes, or sends a full copy of the replica.
@@ -70,6 +72,9 @@ func (f *sender) sendMissing(ctx context.Context) (*kit.Ack, error) {
 	records, previous, err := f.nextRecords(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if !f.readsSparseRows {
+		records = denseRecords(records, f.sizer.size())
 	}
 	if ack, _, err := f.sendRecords(ctx, previous, records); ack != nil || err != nil {
 		return ack, err
@@ -138,6 +143,7 @@ func (f *sender) sendRecords(ctx context.Context, previous store.Position, recor
 	if len(records) > 0 && (err == nil || ctx.Err() != nil) {
 		f.sizer.observe(recordsSize(records), time.Since(began))
 	}
+	f.readsSparseRows = response.GetReadsSparseRows()
 	if !response.GetMatched() {
 		return nil, store.Position{Epoch: response.GetHint().GetEpoch(), Seq: response.GetHint().GetSeq()}, err
 	}
@@ -148,6 +154,15 @@ func (f *sender) sendRecords(ctx context.Context, previous store.Position, recor
 		ack.LogEpoch, ack.LogSequence = records[n-1].GetEpoch(), records[n-1].GetSeq()
 	}
 	return ack, hint, nil
+}
+
+// denseRecords converts the first records, until they have grown by more than maxGrowth bytes.
+func denseRecords(records []*tsdbpb.LogRecord, maxGrowth int) (dense []*tsdbpb.LogRecord) {
+	for i := 0; i < len(records) && maxGrowth >= 0; i++ {
+		dense = append(dense, store.DenseRecord(records[i]))
+		maxGrowth -= proto.Size(dense[i]) - proto.Size(records[i])
+	}
+	return dense
 }
 
 func recordsSize(records []*tsdbpb.LogRecord) int {

@@ -7,6 +7,11 @@ import (
 	"fmt"
 	"io"
 	"os"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/metasrv/metasrv/examples/tsdb/batch"
+	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 )
 
 // IsChunked reports whether the replica's file has the format that release 04c172bf can't read.
@@ -51,6 +56,9 @@ func unchunkFile(ctx context.Context, path string) (err error) {
 	if err := unchunk(ctx, tx); err != nil {
 		return err
 	}
+	if err := makeLogDense(ctx, tx); err != nil {
+		return err
+	}
 	return tx.Commit()
 }
 
@@ -89,4 +97,33 @@ func unchunk(ctx context.Context, tx *sql.Tx) error {
 		"INSERT INTO data SELECT "+commaList(values)+" FROM chunks INDEXED BY chunks_key CROSS JOIN old_data ON chunk = id",
 		"INSERT INTO undo SELECT seq, "+commaList(values)+" FROM old_undo CROSS JOIN chunks ON id = chunk",
 		"DROP TABLE old_data", "DROP TABLE old_undo", "DROP TABLE chunks", "DROP TABLE emptied_chunks")
+}
+
+// makeLogDense rewrites the latest log records without sparse columns, and deletes the committed
+// records that then don't fit into the log.
+func makeLogDense(ctx context.Context, tx *sql.Tx) error {
+	s, err := readState(ctx, tx)
+	if err != nil {
+		return err
+	}
+	seq := s.StoredSeq
+	for s.LogBytes = 0; seq >= s.LogFirst && (seq > s.Committed || s.LogBytes < maxRetainedBytes); seq-- {
+		var data []byte
+		rows := &tsdbpb.RowBatch{}
+		if err := tx.QueryRowContext(ctx, "SELECT rows FROM log WHERE seq = ?", seq).Scan(&data); err != nil {
+			return err
+		}
+		if err := proto.Unmarshal(data, rows); err != nil {
+			return err
+		}
+		if data, err = proto.Marshal(batch.Dense(rows)); err != nil {
+			return err
+		}
+		if _, err := tx.ExecContext(ctx, "UPDATE log SET rows = ? WHERE seq = ?", data, seq); err != nil {
+			return err
+		}
+		s.LogBytes += uint64(len(data))
+	}
+	s.LogFirst = seq + 1
+	return errors.Join(execAll(ctx, tx, fmt.Sprint("DELETE FROM log WHERE seq <= ", seq)), writeState(ctx, tx, s))
 }

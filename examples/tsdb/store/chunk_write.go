@@ -92,10 +92,9 @@ func (t *table) pack(values map[string]*tsdbpb.ColumnValues, rows int, blob stri
 	slices.SortFunc(present, func(a, b int) int { return cmp.Compare(t.columnID(a), t.columnID(b)) })
 	blobs := make([][]byte, rows)
 	for _, i := range present {
-		c := values[t.names[i]]
-		for row := range rows {
-			if !batch.IsNull(c, row) && (blob != addedKeyColumn || c.GetStrings()[row] != "") {
-				blobs[row] = packed(blobs[row]).with(t.columnID(i), toSQL(batch.Value(c, row)))
+		for row, v := range batch.Values(values[t.names[i]]) {
+			if blob != addedKeyColumn || v != "" {
+				blobs[row] = packed(blobs[row]).with(t.columnID(i), toSQL(v))
 			}
 		}
 	}

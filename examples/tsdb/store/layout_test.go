@@ -114,6 +114,15 @@ func (l *layouts) rows() *tsdbpb.RowBatch {
 		}
 	}
 	b := rowsOf(l.t, l.schema, rows...)
+	for i, dense := range b.Columns {
+		c := &tsdbpb.ColumnValues{Name: dense.Name, Type: dense.Type}
+		for row, v := range batch.Values(dense) {
+			batch.AppendSparse(c, row, batch.ToTyped(c.Type, v))
+		}
+		if n := len(c.SparseRows); n > 0 && n <= len(rows)/2 {
+			b.Columns[i] = c
+		}
+	}
 	b.Merge = l.random.IntN(2) == 0
 	l.must(l.replica(0).BindColumns(nil, b))
 	return b
@@ -155,6 +164,12 @@ func (l *layouts) convert() {
 	r, err = in.Install(ctx, r.State().LeaderEpoch)
 	if l.must(errors.Join(err, in.Discard())); r.IsChunked() {
 		l.t.Fatal("the copy is chunked")
+	}
+	for _, r := range l.sources() {
+		records, _, err := r.ReadLog(ctx, 1, 1<<30)
+		if len(records) == 0 || slices.ContainsFunc(records, func(r *tsdbpb.LogRecord) bool { return batch.Dense(r.Rows) != r.Rows }) {
+			l.t.Fatalf("a file that is not chunked has no dense log: %v", err)
+		}
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/metasrv/metasrv/examples/tsdb/batch"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 )
 
@@ -93,10 +94,18 @@ func (r *Replica) storeRecord(ctx context.Context, tx *sql.Tx, s *State, record 
 	if record.GetSeq() != s.StoredSeq+1 || record.GetEpoch() < s.LogEpoch {
 		return fmt.Errorf("write %d of epoch %d follows write %d of epoch %d", record.GetSeq(), record.GetEpoch(), s.StoredSeq, s.LogEpoch)
 	}
+	if !r.IsChunked() { // earlier releases can read the file
+		record = DenseRecord(record)
+	}
 	if err := r.apply(ctx, tx, s, record, undoable); err != nil {
 		return err
 	}
 	return addRecord(ctx, tx, s, record, keepInLog)
+}
+
+// DenseRecord returns record with rows that all releases can read.
+func DenseRecord(record *tsdbpb.LogRecord) *tsdbpb.LogRecord {
+	return &tsdbpb.LogRecord{Seq: record.GetSeq(), Epoch: record.GetEpoch(), WriteId: record.GetWriteId(), Rows: batch.Dense(record.GetRows())}
 }
 
 // apply makes the changes of record to the rows.

@@ -11,10 +11,13 @@ import (
 	"github.com/google/uuid"
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/metasrv/metasrv/client"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 
+	"github.com/metasrv/metasrv/examples/tsdb/batch"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/column"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/sparse"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
@@ -293,9 +296,12 @@ func (w *tableWrite) send(ctx context.Context, g *client.WriteGroup, rows *tsdbp
 	}
 	ctx, done := w.c.cancelOnLeaderChange(ctx, g.Route, g.Region)
 	defer done()
-	_, err = node.Write(ctx, &tsdbpb.WriteRequest{
-		Route: routeProto(g.Route, g.Region, g.Endpoint), WriteId: id, EarlierWriteIds: w.earlierIDs, Rows: rows,
-	})
+	request := &tsdbpb.WriteRequest{Route: routeProto(g.Route, g.Region, g.Endpoint), WriteId: id, EarlierWriteIds: w.earlierIDs, Rows: rows}
+	if _, err = node.Write(ctx, request); status.Code(err) == codes.InvalidArgument {
+		if request.Rows = batch.Dense(rows); request.Rows != rows { // the datanode may be of an earlier release
+			_, err = node.Write(ctx, request)
+		}
+	}
 	if err != nil && errors.Is(context.Cause(ctx), errLeaderChanged) {
 		return errLeaderChanged
 	}

@@ -1,17 +1,15 @@
 package sparse
 
 import (
-	"bytes"
 	"iter"
 	"slices"
 
+	"github.com/metasrv/metasrv/examples/tsdb/batch"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/router/partition"
 )
 
-// A batch ends when it reaches one of these limits. It has an entry for each row in each of its
-// columns. The entries for missing values are padding.
+// A batch ends when it reaches one of these limits. Padding is what batch.Dense adds for NULLs.
 const (
 	BatchBytes   = 2 << 20
 	batchRows    = 10_000
@@ -111,60 +109,27 @@ func (r *Rows) planBatch(indexes []int) (rows int, used []bool) {
 }
 
 func (r *Rows) batch(indexes []int, used []bool) *tsdbpb.RowBatch {
-	rows := len(indexes)
-	columns := make([]*tsdbpb.ColumnValues, len(r.columns))
+	b, columns := &tsdbpb.RowBatch{RowCount: uint32(len(indexes))}, make([]*tsdbpb.ColumnValues, len(r.columns))
 	for i, c := range r.columns {
-		if !used[i] {
-			continue
-		}
-		columns[i] = &tsdbpb.ColumnValues{Name: c.GetName(), Type: c.GetType()}
-		setValue(columns[i], rows, 0, partition.Null())
-		if !c.isKey {
-			columns[i].Nulls = append(bytes.Repeat([]byte{0xff}, rows/8), 1<<(rows%8)-1)
+		if used[i] {
+			columns[i] = &tsdbpb.ColumnValues{Name: c.GetName(), Type: c.GetType()}
+			b.Columns = append(b.Columns, columns[i])
 		}
 	}
 	var row Row
 	for at, i := range indexes {
 		row = r.Row(i, row)
 		for _, c := range row {
-			if !c.Value.IsNull() {
-				setValue(columns[c.Column], rows, at, c.Value)
-			}
+			batch.AppendSparse(columns[c.Column], at, c.Value)
 		}
 	}
-	columns = slices.DeleteFunc(columns, func(c *tsdbpb.ColumnValues) bool { return c == nil })
-	for _, c := range columns {
-		c.Nulls = bytes.TrimRight(c.GetNulls(), "\x00")
+	for i, c := range columns {
+		if c == nil || !r.columns[i].isKey && len(c.GetSparseRows()) > 0 && len(c.GetSparseRows()) <= len(indexes)/2 {
+			continue
+		}
+		if batch.Pad(c, len(indexes)); r.columns[i].isKey {
+			c.Nulls = nil // a row omits its empty tags
+		}
 	}
-	return &tsdbpb.RowBatch{RowCount: uint32(rows), Columns: columns}
-}
-
-// setValue sets an entry of c, and clears its bit for NULL. The first call allocates all entries.
-func setValue(c *tsdbpb.ColumnValues, rows, at int, v partition.Value) {
-	if c.Nulls != nil {
-		c.Nulls[at/8] &^= 1 << (at % 8)
-	}
-	switch c.GetType() {
-	case metasrvpb.DataType_DATA_TYPE_BOOL:
-		allocated(&c.Bools, rows)[at] = v.Int64() != 0
-	case metasrvpb.DataType_DATA_TYPE_INT64:
-		allocated(&c.Int64S, rows)[at] = v.Int64()
-	case metasrvpb.DataType_DATA_TYPE_UINT64:
-		allocated(&c.Uint64S, rows)[at] = v.Uint64()
-	case metasrvpb.DataType_DATA_TYPE_FLOAT64:
-		allocated(&c.Float64S, rows)[at] = v.Float64()
-	case metasrvpb.DataType_DATA_TYPE_STRING:
-		allocated(&c.Strings, rows)[at] = v.Text()
-	case metasrvpb.DataType_DATA_TYPE_BYTES:
-		allocated(&c.ByteStrings, rows)[at] = []byte(v.Text())
-	case metasrvpb.DataType_DATA_TYPE_TIMESTAMP:
-		allocated(&c.Timestamps, rows)[at] = v.Int64()
-	}
-}
-
-func allocated[T any](list *[]T, length int) []T {
-	if *list == nil {
-		*list = make([]T, length)
-	}
-	return *list
+	return b
 }

@@ -196,7 +196,11 @@ type ColumnValues struct {
 	// Nanoseconds since 1970-01-01 UTC.
 	Timestamps []int64 `protobuf:"fixed64,10,rep,packed,name=timestamps,proto3" json:"timestamps,omitempty"`
 	// Only in a log record: the Column.id. If it is 0, name is the Column.original_name.
-	Id            uint64 `protobuf:"varint,11,opt,name=id,proto3" json:"id,omitempty"`
+	Id uint64 `protobuf:"varint,11,opt,name=id,proto3" json:"id,omitempty"`
+	// Only in a write or a log record: the rows that are not NULL, in ascending order, if the list has
+	// entries only for these. They must be fewer than the rows of the batch, so that release 04c172bf
+	// refuses the batch with INVALID_ARGUMENT.
+	SparseRows    []uint32 `protobuf:"varint,12,rep,packed,name=sparse_rows,json=sparseRows,proto3" json:"sparse_rows,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -308,6 +312,13 @@ func (x *ColumnValues) GetId() uint64 {
 	return 0
 }
 
+func (x *ColumnValues) GetSparseRows() []uint32 {
+	if x != nil {
+		return x.SparseRows
+	}
+	return nil
+}
+
 var File_tsdb_v1_batch_proto protoreflect.FileDescriptor
 
 const file_tsdb_v1_batch_proto_rawDesc = "" +
@@ -326,7 +337,7 @@ const file_tsdb_v1_batch_proto_rawDesc = "" +
 	"\x0fAggregateStates\x12\x16\n" +
 	"\x06counts\x18\x01 \x03(\x03R\x06counts\x12-\n" +
 	"\x06values\x18\x02 \x01(\v2\x15.tsdb.v1.ColumnValuesR\x06values\x12\x18\n" +
-	"\acarries\x18\x03 \x03(\x12R\acarries\"\xb3\x02\n" +
+	"\acarries\x18\x03 \x03(\x12R\acarries\"\xd4\x02\n" +
 	"\fColumnValues\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12(\n" +
 	"\x04type\x18\x02 \x01(\x0e2\x14.metasrv.v1.DataTypeR\x04type\x12\x14\n" +
@@ -341,7 +352,9 @@ const file_tsdb_v1_batch_proto_rawDesc = "" +
 	"timestamps\x18\n" +
 	" \x03(\x10R\n" +
 	"timestamps\x12\x0e\n" +
-	"\x02id\x18\v \x01(\x04R\x02idB?Z=github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1;tsdbpbb\x06proto3"
+	"\x02id\x18\v \x01(\x04R\x02id\x12\x1f\n" +
+	"\vsparse_rows\x18\f \x03(\rR\n" +
+	"sparseRowsB?Z=github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1;tsdbpbb\x06proto3"
 
 var (
 	file_tsdb_v1_batch_proto_rawDescOnce sync.Once

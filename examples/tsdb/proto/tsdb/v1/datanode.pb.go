@@ -862,8 +862,10 @@ type ReplicateResponse struct {
 	Incarnation uint64 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// The TableSchema.version that the follower has stored.
 	SchemaVersion uint64 `protobuf:"varint,5,opt,name=schema_version,json=schemaVersion,proto3" json:"schema_version,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Whether the follower accepts records with ColumnValues.sparse_rows.
+	ReadsSparseRows bool `protobuf:"varint,6,opt,name=reads_sparse_rows,json=readsSparseRows,proto3" json:"reads_sparse_rows,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ReplicateResponse) Reset() {
@@ -929,6 +931,13 @@ func (x *ReplicateResponse) GetSchemaVersion() uint64 {
 		return x.SchemaVersion
 	}
 	return 0
+}
+
+func (x *ReplicateResponse) GetReadsSparseRows() bool {
+	if x != nil {
+		return x.ReadsSparseRows
+	}
+	return false
 }
 
 // InstallRequest is a part of a copy of the region leader's replica. The first request has the
@@ -1748,13 +1757,14 @@ const file_tsdb_v1_datanode_proto_rawDesc = "" +
 	"\bprevious\x18\x03 \x01(\v2\x11.tsdb.v1.PositionR\bprevious\x12\x1f\n" +
 	"\vepoch_start\x18\x04 \x01(\x04R\n" +
 	"epochStart\x12#\n" +
-	"\rcommitted_seq\x18\x05 \x01(\x04R\fcommittedSeq\"\xc2\x01\n" +
+	"\rcommitted_seq\x18\x05 \x01(\x04R\fcommittedSeq\"\xee\x01\n" +
 	"\x11ReplicateResponse\x12\x18\n" +
 	"\amatched\x18\x01 \x01(\bR\amatched\x12%\n" +
 	"\x04hint\x18\x02 \x01(\v2\x11.tsdb.v1.PositionR\x04hint\x12#\n" +
 	"\x03end\x18\x03 \x01(\v2\x11.tsdb.v1.PositionR\x03end\x12 \n" +
 	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\x12%\n" +
-	"\x0eschema_version\x18\x05 \x01(\x04R\rschemaVersion\"J\n" +
+	"\x0eschema_version\x18\x05 \x01(\x04R\rschemaVersion\x12*\n" +
+	"\x11reads_sparse_rows\x18\x06 \x01(\bR\x0freadsSparseRows\"J\n" +
 	"\x0eInstallRequest\x12$\n" +
 	"\x05route\x18\x01 \x01(\v2\x0e.tsdb.v1.RouteR\x05route\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\"6\n" +
