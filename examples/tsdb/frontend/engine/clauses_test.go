@@ -22,6 +22,12 @@ func TestClauses(t *testing.T) {
 		{"SELECT COUNT(DISTINCT x) FROM (VALUES ROW(5), ROW(5.0), ROW('6'), ROW(6)) r (x)", "3"},
 		{"SELECT 5 UNION SELECT 5.0 UNION SELECT 'x'", "5\n5.0\nx"},
 		{"SELECT id AS a, (SELECT a + 1) AS b, (SELECT a * b) AS c FROM m HAVING c > 2 ORDER BY -c", "3|4|12\n2|3|6"},
+		{"SELECT host AS h FROM m GROUP BY h HAVING (SELECT COUNT(*) FROM m b WHERE b.host = h) = 1", "b"},
+		{"SELECT MAX(v) AS top, (SELECT id FROM m b WHERE b.v = top) FROM m GROUP BY host ORDER BY (SELECT top)", "3|3\n7|2"},
+		{"SELECT RANK() OVER (ORDER BY -id) AS r, (SELECT r + 1) FROM m ORDER BY id", "3|4\n2|3\n1|2"},
+		{"SELECT (SELECT x + 1 AS y FROM (SELECT m.id AS x) d GROUP BY y) FROM m", "2\n3\n4"},
+		{"SELECT ts, SUM(SUM(v)) OVER (ORDER BY ts) FROM m GROUP BY DATE(ts) ORDER BY ts", "2026-01-01 08:00:00|7\n2026-01-02 00:00:00|10"},
+		{"SELECT x FROM m, JSON_TABLE(JSON_ARRAY(id), '$[0]' COLUMNS (x INT PATH '$')) j ORDER BY x", "1\n2\n3"},
 		{"SELECT SUM(r = s) FROM (SELECT RAND() AS r, (SELECT r) AS s FROM m) x", "3"},
 		{"SELECT COUNT(*) FROM (SELECT RAND() AS r FROM m a, m b, m c HAVING r > 0.5) x WHERE r <= 0.5", "0"},
 		{"SELECT COUNT(*) - COUNT(DISTINCT r) FROM (SELECT FLOOR(RAND() * 20) AS r FROM m a, m b, m c GROUP BY 1) x", "0"},
@@ -29,6 +35,12 @@ func TestClauses(t *testing.T) {
 		{"SELECT id FROM m WHERE host = (SELECT UPPER(host) COLLATE utf8mb4_general_ci FROM m ORDER BY -id LIMIT 1)", "3"},
 		{"SELECT id FROM m WHERE host IN (SELECT 'B' COLLATE utf8mb4_general_ci)", "3"},
 	})
+}
+
+func TestGroupByWithoutItsMode(t *testing.T) {
+	db := serveSeries(t)
+	exec(t, db, "SET sql_mode = ''")
+	checkResults(t, db, []queryCase{{"SELECT id = 1 FROM m GROUP BY host ORDER BY host DESC LIMIT 1", "0"}})
 }
 
 func TestNamesThatAreNotASCII(t *testing.T) {

@@ -3,6 +3,7 @@ package expr
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/dolthub/go-mysql-server/sql"
 	"github.com/dolthub/go-mysql-server/sql/expression"
@@ -74,6 +75,9 @@ func newRowPair(operator string, left, right sql.Expression) (rowPair, error) {
 	p.LeftChild, p.RightChild = left, right
 	if len(p.left.shapes) != len(p.right.shapes) {
 		return p, sql.ErrInvalidOperandColumns.New(len(p.left.shapes), len(p.right.shapes))
+	}
+	if slices.ContainsFunc(slices.Concat(p.left.sources, p.right.sources), func(e sql.Expression) bool { return types.IsTuple(e.Type()) }) {
+		return p, sql.ErrInvalidOperandColumns.New(1, 2)
 	}
 	for i, s := range p.left.shapes {
 		p.compared = append(p.compared, comparedAs(s, p.right.shapes[i]))
@@ -147,10 +151,13 @@ func NewComparison(operator string, left, right sql.Expression) (sql.Expression,
 func (c *rowComparison) Eval(ctx *sql.Context, row sql.Row) (Value, error) {
 	left, _, errLeft := c.side(ctx, c.left, row)
 	right, _, errRight := c.side(ctx, c.right, row)
-	if err := cmp.Or(errLeft, errRight); err != nil || left == nil || right == nil {
-		return nil, err
+	switch {
+	case left != nil && right != nil:
+		return c.holds(left, right), nil
+	case c.operator == "<=>":
+		return false, cmp.Or(errLeft, errRight)
 	}
-	return c.holds(left, right), nil
+	return nil, cmp.Or(errLeft, errRight)
 }
 
 // WithChildren implements sql.Expression.

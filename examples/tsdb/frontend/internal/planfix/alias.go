@@ -24,24 +24,15 @@ func NewItemReference(alias string) sql.Expression {
 	return itemReference{expression.NewLiteral(nil, types.Null), alias}
 }
 
-func (r *rewriter) resolveReferences(e sql.Expression, items []sql.Expression) sql.Expression {
-	return r.replace(e, func(e sql.Expression) sql.Expression {
-		if reference, ok := e.(itemReference); ok {
-			for _, item := range items {
-				if alias, ok := item.(expr.Named); ok && alias.Name() == reference.alias {
-					return alias.Child
-				}
-			}
-		}
-		return nil
-	})
+func refersTo(e, item sql.Expression) bool {
+	reference, ok := e.(itemReference)
+	return ok && is[expr.Named](item) && reference.alias == item.(expr.Named).Name()
 }
 
-// replace replaces the parts of e for which with returns an expression.
-func (r *rewriter) replace(e sql.Expression, with func(sql.Expression) sql.Expression) sql.Expression {
+func (r *rewriter) resolveReferences(e sql.Expression, items []sql.Expression) sql.Expression {
 	replaced, _, err := transform.Expr(e, func(e sql.Expression) (sql.Expression, transform.TreeIdentity, error) {
-		if other := with(e); other != nil {
-			return other, transform.NewTree, nil
+		if i := slices.IndexFunc(items, func(item sql.Expression) bool { return refersTo(e, item) }); i >= 0 {
+			return withoutAlias(items[i]), transform.NewTree, nil
 		}
 		return e, transform.SameTree, nil
 	})
@@ -62,44 +53,53 @@ func (r *rewriter) item(e sql.Expression) sql.Expression {
 	return expr.NewNamed(alias.Name(), alias.Id(), value)
 }
 
-// computeAliases adds a column to n for each item that a subquery reads, and for each random item
-// that HAVING or GROUP BY reads. clauses are the operands of a Layout after WHERE.
-func (r *rewriter) computeAliases(n sql.Node, items, clauses []sql.Expression, groupKeys int) sql.Node {
-	used, pending := usedColumns(slices.Concat(items, clauses)).Difference(r.outer), sql.ColSet{}
+// extractAliases returns the items that must become columns: those that a subquery reads, and the
+// random ones that HAVING or a key of GROUP BY reads. operands are HAVING and the keys.
+func (r *rewriter) extractAliases(items, operands []sql.Expression, groupKeys int) (aliases []sql.Expression) {
+	used := usedColumns(items).Difference(r.outer)
 	for i, item := range items {
 		alias, ok := item.(expr.Named)
 		if !ok {
 			continue
 		}
-		isRead := func(e sql.Expression) bool {
-			reference, ok := e.(itemReference)
-			return ok && reference.alias == alias.Name() || is[position](e) && e.String() == strconv.Itoa(i+1)
+		isRandom, readers := anyHas(alias.Children(), isVolatile), operands[:1+groupKeys]
+		for k, key := range readers {
+			if isRandom && k > 0 && (expr.Same(key, alias.Child) || is[position](key) && key.String() == strconv.Itoa(i+1)) {
+				readers[k] = NewItemReference(alias.Name())
+			}
 		}
-		if used.Contains(alias.Id()) || anyHas(alias.Children(), isVolatile) && anyHas(clauses[:1+groupKeys], isRead) {
-			pending.Add(alias.Id())
+		if used.Contains(alias.Id()) || isRandom && anyHas(readers, func(e sql.Expression) bool { return refersTo(e, alias) }) {
+			if aliases = append(aliases, alias); isRandom {
+				items[i] = r.named(alias.Name(), referenceTo(alias))
+			}
 		}
 	}
-	for i, item := range items {
-		alias, ok := item.(expr.Named)
-		if !ok || !pending.Contains(alias.Id()) {
+	return aliases
+}
+
+// computeAliases adds a column to n for each alias that needs no later stage, and returns the other
+// aliases. It keeps the columns that the readers use.
+func (r *rewriter) computeAliases(n sql.Node, aliases, readers []sql.Expression) (_ sql.Node, rest []sql.Expression) {
+	for i, alias := range aliases {
+		if anyHas(alias.Children(), is[*expr.Aggregate]) || usedColumns(alias.Children()).Intersects(idsOf(rest)) {
+			rest = append(rest, alias)
 			continue
 		}
-		r.rejectAggregates(alias)
-		column := expr.NewNamed("#"+alias.Name(), alias.Id(), alias.Child)
-		outputs := []sql.Expression{column}
-		used.Difference(pending).ForEach(func(id sql.ColumnId) {
-			if input := r.columns[id]; input != nil {
-				outputs = append(outputs, input)
-			}
+		s := &stage{rewriter: r, outputs: []sql.Expression{alias}, pending: idsOf(slices.Concat(rest, aliases[i:]))}
+		anyHas(slices.Concat(readers, rest, aliases[i+1:]), func(e sql.Expression) bool {
+			s.keep(e)
+			return false
 		})
-		pending.Remove(alias.Id())
-		used.Add(alias.Id())
-		r.columns[alias.Id()] = referenceTo(column)
-		if n = plan.NewProject(outputs, n); anyHas(alias.Children(), isVolatile) {
-			items[i] = r.named(alias.Name(), referenceTo(column))
-		}
+		n = plan.NewProject(s.outputs, n)
 	}
-	return n
+	return n, rest
+}
+
+func idsOf(aliases []sql.Expression) (ids sql.ColSet) {
+	for _, alias := range aliases {
+		ids.Add(alias.(expr.Named).Id())
+	}
+	return ids
 }
 
 // usedColumns returns the columns that the expressions and their subqueries read from the row.

@@ -22,17 +22,26 @@ type Layout struct {
 
 // New returns a condition that carries the clauses through the engine's plan builder to Rule.
 func (l Layout) New(operands ...sql.Expression) (sql.Expression, error) {
-	return &clauses{operands, l}, nil
+	return &clauses{Tuple: operands, Layout: l}, nil
+}
+
+// WithAliases takes a subquery that selects some aliases and then the result of Layout.New. It
+// returns those clauses, whose own subqueries may read the aliases.
+func WithAliases(subquery sql.Expression) (sql.Expression, error) {
+	items := selectList(subquery.(*plan.Subquery).Query)
+	c := withoutAlias(items[len(items)-1]).(*clauses)
+	return &clauses{c.Tuple, c.Layout, items[:len(items)-1]}, nil
 }
 
 type clauses struct {
 	expression.Tuple
 	Layout
+	aliases []sql.Expression
 }
 
 // WithChildren implements sql.Expression.
 func (c *clauses) WithChildren(children ...sql.Expression) (sql.Expression, error) {
-	return c.New(children...)
+	return &clauses{children, c.Layout, c.aliases}, nil
 }
 
 // Eval implements sql.Expression. It is reached only in a statement that Rule doesn't know.

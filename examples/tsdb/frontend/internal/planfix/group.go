@@ -24,7 +24,7 @@ func groupRows(ctx *sql.Context, n *plan.GroupBy, input rows) ([]sql.Row, error)
 		groups []group
 		key    []byte
 	)
-	byKey, keys, newGroup := map[string]group{}, expr.NewList(n.GroupByExprs...), groupFactory(n)
+	byKey, keys, newGroup := map[string]group{}, expr.NewList(n.GroupByExprs...), groupFactory(n, sql.LoadSqlMode(ctx).ModeEnabled("ONLY_FULL_GROUP_BY"))
 	find := func() (g group, err error) {
 		if g = byKey[string(key)]; g == nil {
 			g, err = newGroup()
@@ -58,11 +58,11 @@ func groupRows(ctx *sql.Context, n *plan.GroupBy, input rows) ([]sql.Row, error)
 	return results, err
 }
 
-func groupFactory(n *plan.GroupBy) func() (group, error) {
+func groupFactory(n *plan.GroupBy, isChecked bool) func() (group, error) {
 	templates := make([]onlyValue, len(n.SelectedExprs))
 	for i, e := range each(n.SelectedExprs, withoutAlias) {
 		isKey := slices.ContainsFunc(n.GroupByExprs, func(key sql.Expression) bool { return expr.Same(key, e) })
-		if templates[i].source = e; !isKey && !transform.InspectExpr(e, isAnyValue) {
+		if templates[i].source = e; isChecked && !isKey && !transform.InspectExpr(e, isAnyValue) {
 			templates[i].checked = expr.NewList(e)
 		}
 	}

@@ -16,35 +16,37 @@ import (
 
 // selection returns the plan of one SELECT, up to its LIMIT.
 func (r *rewriter) selection(items []sql.Expression, c *clauses, from sql.Node) sql.Node {
-	n, operands := r.node(from), each(c.Tuple, r.expr)
+	n, aliases, operands := r.node(from), each(c.aliases, r.item), each(c.Tuple, r.expr)
 	if where := operands[0]; !isTrue(where) {
 		n = plan.NewFilter(r.condition(where), n)
 	}
 	items = each(items, r.item)
-	n = r.computeAliases(n, items, operands[1:], c.GroupKeys)
+	aliases = append(aliases, r.extractAliases(items, operands[1:], c.GroupKeys)...)
 	operands = each(operands, func(e sql.Expression) sql.Expression { return r.resolveReferences(r.resolvePosition(e, items), items) })
 	having, keys := operands[1], each(operands[2:], r.asColumn)
 	groupKeys := keys[:c.GroupKeys]
 	r.rejectAggregates(groupKeys...)
 	// results has the values of the items, and then the sort keys.
 	results := append(each(each(items, withoutAlias), r.asColumn), keys[c.GroupKeys:]...)
-	if len(groupKeys) > 0 || anyHas(append([]sql.Expression{having}, results...), isGroupFunction) {
+	n, aliases = r.computeAliases(n, aliases, slices.Concat(results, operands[1:]))
+	if len(groupKeys) > 0 || anyHas(append(slices.Concat(results, aliases), having), isGroupFunction) {
 		if len(groupKeys) == 0 {
 			results = results[:len(items)] // one row needs no order
 		}
-		s := &stage{rewriter: r, computes: isGroupFunction, keys: groupKeys}
+		s := &stage{rewriter: r, computes: isGroupFunction, keys: groupKeys, pending: idsOf(aliases)}
 		values := each(results[:len(items)], s.lift)
-		having, s.isSorting = s.lift(having), true
+		aliases, having = each(aliases, s.lift), s.lift(having)
+		s.isSorting = true
 		results = append(values, each(results[len(items):], s.lift)...)
-		n = plan.NewGroupBy(s.selected(), groupKeys, n)
+		n, aliases = r.computeAliases(plan.NewGroupBy(s.selected(), groupKeys, n), aliases, append(results, having))
 	}
 	if r.rejectAggregates(having); !isTrue(having) {
 		n = plan.NewHaving(having, n)
 	}
-	if anyHas(results, isWindowFunction) {
-		s := &stage{rewriter: r, computes: isWindowFunction}
-		results = each(results, s.lift)
-		n = plan.NewWindow(s.selected(), n)
+	if anyHas(slices.Concat(results, aliases), isWindowFunction) {
+		s := &stage{rewriter: r, computes: isWindowFunction, pending: idsOf(aliases)}
+		results, aliases = each(results, s.lift), each(aliases, s.lift)
+		n, _ = r.computeAliases(plan.NewWindow(s.selected(), n), aliases, results)
 	}
 	return r.output(n, items, results, c.Layout)
 }

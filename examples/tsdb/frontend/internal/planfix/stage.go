@@ -18,6 +18,8 @@ type stage struct {
 	computes func(sql.Expression) bool
 	keys     []sql.Expression
 	outputs  []sql.Expression
+	// pending has the aliases that are computed above this node.
+	pending sql.ColSet
 	// isSorting is true while the sort keys of a GROUP BY are lifted.
 	isSorting bool
 }
@@ -35,26 +37,24 @@ func (s *stage) lift(e sql.Expression) sql.Expression {
 	case slices.ContainsFunc(s.keys, func(key sql.Expression) bool { return expr.Same(key, e) }):
 		return s.share(e)
 	case is[*plan.Subquery](e):
-		e.(*plan.Subquery).Correlated().Difference(s.outer).ForEach(func(id sql.ColumnId) {
-			if column := s.columns[id]; column != nil {
-				s.share(column)
-			}
-		})
+		s.keep(e)
 		return e
-	case s.isSorting && !anyHas(parts, staysAbove) && anyHas(parts, s.isInput) && s.find(e) == nil:
-		// As in MariaDB, any row of a group may give the sort key. Datanodes can compute MIN of a
-		// column, so an expression of one column takes that.
-		if is[*expression.GetField](e) || usedColumns(parts).Len() > 1 {
+	case is[expr.Named](e) || anyHas(parts, staysAbove) || !s.pending.Empty() && usedColumns(parts).Intersects(s.pending):
+		// Only its parts can move.
+	case anyHas(parts, s.isInput) && s.takesAnyRow(e) && s.find(e) == nil:
+		// Datanodes can compute MIN of a column, so an expression of one such column takes that.
+		plainKeys := slices.DeleteFunc(slices.Clone(s.keys), func(key sql.Expression) bool { return !is[*expression.GetField](key) })
+		if is[*expression.GetField](e) || usedColumns(parts).Difference(usedColumns(plainKeys)).Len() > 1 {
 			if least, err := (expr.Spec{Name: "min", Arguments: 1}).New(e); s.ok(err) {
 				return s.share(least)
 			}
 		}
-	case !anyHas(parts, staysAbove):
-		if anyHas(parts, s.isInput) {
-			return s.share(e)
-		}
+	case anyHas(parts, s.isInput):
+		return s.share(e)
+	default:
 		return e
-	case len(e.Children()) == 0:
+	}
+	if len(e.Children()) == 0 {
 		return e
 	}
 	if lifted, err := e.WithChildren(each(e.Children(), s.lift)...); s.ok(err) {
@@ -70,7 +70,25 @@ func staysAbove(e sql.Expression) bool {
 
 func (s *stage) isInput(e sql.Expression) bool {
 	field, ok := e.(*expression.GetField)
-	return ok && !s.outer.Contains(field.Id())
+	return ok && !s.outer.Contains(field.Id()) && !s.pending.Contains(field.Id())
+}
+
+// keep passes on e if it is a column, or the columns that it reads if it is a subquery.
+func (s *stage) keep(e sql.Expression) {
+	if subquery, ok := e.(*plan.Subquery); ok {
+		subquery.Correlated().ForEach(func(id sql.ColumnId) { s.keep(s.columns[id]) })
+	} else if s.isInput(e) && !slices.ContainsFunc(s.outputs, func(output sql.Expression) bool { return expr.Same(output, e) }) {
+		s.add(e)
+	}
+}
+
+// takesAnyRow reports whether any row of a group may give the value of e, as in MariaDB. That is so
+// for a sort key, and for the one column from which a key is computed, such as the time of a bucket.
+func (s *stage) takesAnyRow(e sql.Expression) bool {
+	used := usedColumns([]sql.Expression{e})
+	return s.isSorting || used.Len() == 1 && slices.ContainsFunc(s.keys, func(key sql.Expression) bool {
+		return !is[*expression.GetField](key) && usedColumns([]sql.Expression{key}).Equals(used)
+	})
 }
 
 // share is like add, but reuses an equal output.

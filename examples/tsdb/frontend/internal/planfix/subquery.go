@@ -18,6 +18,12 @@ func (r *rewriter) nested(n sql.Node, correlated sql.ColSet) sql.Node {
 }
 
 func (r *rewriter) derivedTable(n *plan.SubqueryAlias) sql.Node {
+	if items, ok := n.Child.(*plan.Project); ok {
+		_, from := clausesBelow(items)
+		if t, ok := from.(*plan.JSONTable); ok { // the engine misses the columns of its argument
+			n = n.WithCorrelated(usedColumns(t.Expressions()))
+		}
+	}
 	before := r.volatiles
 	table := n.WithScopeMapping(nil)
 	table.IsLateral, table.OuterScopeVisibility = false, !r.outer.Union(n.Correlated).Empty()

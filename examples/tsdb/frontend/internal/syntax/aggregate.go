@@ -67,9 +67,10 @@ func (t translator) resolveWindow(w ast.WindowDef, maxDepth int) (ast.WindowDef,
 		return w, mysql.NewSQLError(erNoSuchWindow, "HY000", "window name '%s' is not defined", w.NameRef)
 	}
 	base, err := t.resolveWindow(*t.windows[i], maxDepth-1)
-	if w.PartitionBy != nil || w.OrderBy != nil && base.OrderBy != nil {
+	if w.PartitionBy != nil && base.PartitionBy != nil || w.OrderBy != nil && base.OrderBy != nil {
 		return w, expr.Refuse("changing the keys of the window "+w.NameRef.String(), "define another window")
 	}
+	base.PartitionBy = slices.Concat(base.PartitionBy, w.PartitionBy)
 	base.OrderBy, base.Frame = slices.Concat(base.OrderBy, w.OrderBy), cmp.Or(w.Frame, base.Frame)
 	return base, err
 }

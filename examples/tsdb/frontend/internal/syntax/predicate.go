@@ -52,7 +52,7 @@ var opposites = map[string]string{"=": "!=", "!=": "=", "<": ">=", ">=": "<", ">
 // nil for other comparisons.
 func (t translator) quantified(e *ast.ComparisonExpr) ast.Expr {
 	right, ok := e.Right.(*ast.BinaryExpr)
-	if !ok || !is[*ast.ColName](right.Left) || !is[*ast.Subquery](right.Right) || opposites[e.Operator] == "" {
+	if !ok || !is[*ast.ColName](right.Left) || !is[*ast.Subquery](withoutParentheses(right.Right)) || opposites[e.Operator] == "" {
 		return nil
 	}
 	switch right.Left.(*ast.ColName).Name.Lowered() {

@@ -3,6 +3,7 @@ package syntax
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/dolthub/go-mysql-server/sql"
@@ -20,6 +21,7 @@ func (t translator) selection(s *ast.Select) {
 		s.From, s.Where = nil, ast.NewWhere(ast.WhereStr, failing(err))
 		return
 	}
+	t.sources = append(slices.Clip(t.sources), s.From)
 	for _, item := range s.SelectExprs {
 		if item, ok := item.(*ast.AliasedExpr); ok {
 			t.item(item)
@@ -35,7 +37,7 @@ func (t translator) selection(s *ast.Select) {
 		operands = append(operands, names.key(key.Expr, names.selectedFirst))
 		layout.Descending = append(layout.Descending, key.Direction == ast.DescScr)
 	}
-	s.Where = ast.NewWhere(ast.WhereStr, inject(fmt.Sprint(layout), layout.New, operands...))
+	s.Where = ast.NewWhere(ast.WhereStr, names.withAliases(inject(fmt.Sprint(layout), layout.New, operands...), operands[1:]))
 	s.QueryOpts.Distinct, s.GroupBy, s.Having, s.Window, s.OrderBy = false, nil, nil, nil, nil
 }
 
@@ -91,38 +93,80 @@ func (n selectNames) key(e ast.Expr, rule aliasRule) ast.Expr {
 	return n.using(n.columnFirst).expr(e)
 }
 
-// selected returns the item with the given name, or nil.
-func (n selectNames) selected(name *ast.ColName) (found ast.Expr) {
-	var alias string
+// withAliases makes aliases visible to the subqueries in operands. The engine shows an alias only to
+// the later items of a select list, so the clauses become such an item.
+func (n selectNames) withAliases(clauses ast.Expr, operands ast.Exprs) ast.Expr {
+	carrier, seen := &ast.Select{}, map[string]bool{}
+	for _, subquery := range find[*ast.Subquery](operands) {
+		for _, name := range find[*ast.ColName](subquery) {
+			if !name.Qualifier.IsEmpty() || seen[name.Name.Lowered()] {
+				continue
+			}
+			seen[name.Name.Lowered()] = true
+			if item, err := n.itemNamed(name); item != nil && err == nil && !needsReference(item.Expr) {
+				if has, err := n.hasColumn(&ast.StarExpr{}, name); !has && err == nil && !item.As.IsEmpty() {
+					carrier.SelectExprs = append(carrier.SelectExprs, item)
+				}
+			}
+		}
+	}
+	if carrier.SelectExprs == nil {
+		return clauses
+	}
+	carrier.SelectExprs = append(carrier.SelectExprs, &ast.AliasedExpr{Expr: clauses, As: ast.NewColIdent("clauses")})
+	return wrap("aliases", &ast.Subquery{Select: carrier}, planfix.WithAliases)
+}
+
+// itemNamed returns the item with the given name, or nil.
+func (n selectNames) itemNamed(name *ast.ColName) (found *ast.AliasedExpr, err error) {
 	for _, item := range n.SelectExprs {
 		item, ok := item.(*ast.AliasedExpr)
 		if !ok || !item.As.Equal(name.Name) && (!item.As.IsEmpty() || !isNamed(item.Expr, name)) {
 			continue
 		}
-		if found != nil && !isSame(found, item.Expr) {
-			return failing(fmt.Errorf("ambiguous column name %q", name.Name.String()))
+		if found != nil && !isSame(found.Expr, item.Expr) {
+			return nil, fmt.Errorf("ambiguous column name %q", name.Name.String())
 		}
-		if found, alias = item.Expr, item.As.String(); !is[*ast.ColName](found) {
+		if found = item; !is[*ast.ColName](item.Expr) {
 			break // as in MySQL, only columns can be ambiguous
 		}
 	}
-	if found == nil || !needsReference(found) {
-		return found
+	return found, nil
+}
+
+// selected returns the expression of the item with the given name, or nil.
+func (n selectNames) selected(name *ast.ColName) ast.Expr {
+	item, err := n.itemNamed(name)
+	switch {
+	case err != nil:
+		return failing(err)
+	case item == nil:
+		return nil
+	case !needsReference(item.Expr):
+		return item.Expr
 	}
-	build := func(...sql.Expression) (sql.Expression, error) { return planfix.NewItemReference(alias), nil }
-	return ast.InjectedExpr{Expression: &injection{"item", build, ast.Exprs{found}}} // without children, which the engine would build
+	build := func(...sql.Expression) (sql.Expression, error) {
+		return planfix.NewItemReference(item.As.String()), nil
+	}
+	return ast.InjectedExpr{Expression: &injection{"item", build, ast.Exprs{item.Expr}}} // without children, which the engine would build
 }
 
 // needsReference reports whether a copy of a selected expression could mean something else. That is
 // so if the expression is random, or has a subquery, which may read an alias.
-func needsReference(e ast.Expr) (needs bool) {
+func needsReference(e ast.Expr) bool {
+	return find[*ast.Subquery](e) != nil || slices.ContainsFunc(find[*ast.FuncExpr](e), func(f *ast.FuncExpr) bool { return expr.IsVolatile(f.Name.Lowered()) })
+}
+
+// find returns the outermost nodes of the type T.
+func find[T ast.SQLNode](root ast.SQLNode) (found []T) {
 	_ = ast.Walk(func(node ast.SQLNode) (bool, error) { // the visitor never fails
-		_, isSubquery := node.(*ast.Subquery)
-		f, isCall := node.(*ast.FuncExpr)
-		needs = needs || isSubquery || isCall && expr.IsVolatile(f.Name.Lowered())
-		return !needs, nil
-	}, e)
-	return needs
+		match, ok := node.(T)
+		if ok {
+			found = append(found, match)
+		}
+		return !ok, nil
+	}, root)
+	return found
 }
 
 func isSame(a, b ast.Expr) bool {
@@ -157,7 +201,7 @@ func (n selectNames) columnFirst(name *ast.ColName, _ bool) ast.Expr {
 		return e
 	}
 	switch has, err := n.hasColumn(&ast.StarExpr{}, name); {
-	case err != nil: // FROM has outer columns. If it is wrong, the engine reports that first.
+	case err != nil: // FROM has lateral columns. If it is wrong, the engine reports that first.
 		return failing(expr.Refuse("the alias "+name.Name.String()+" in this subquery", "repeat its expression"))
 	case has:
 		return nil
@@ -185,7 +229,14 @@ func (n selectNames) inHaving(name *ast.ColName, inAggregate bool) ast.Expr {
 
 // hasColumn reports whether star includes a column with the given name.
 func (n selectNames) hasColumn(star *ast.StarExpr, name *ast.ColName) (bool, error) {
-	schema, err := n.bind(&ast.Select{With: &n.with, SelectExprs: ast.SelectExprs{star}, From: n.From})
+	query := &ast.Select{With: &n.with, SelectExprs: ast.SelectExprs{star}, From: n.From}
+	schema, err := n.bind(query)
+	for i := len(n.sources) - 2; i >= 0 && err != nil; i-- { // FROM may have outer columns
+		inner := &ast.AliasedTableExpr{Expr: &ast.Subquery{Select: query}, As: ast.NewTableIdent("inner"), Lateral: true}
+		star = &ast.StarExpr{TableName: ast.TableName{Name: inner.As}}
+		query = &ast.Select{With: &n.with, SelectExprs: ast.SelectExprs{star}, From: append(slices.Clip(n.sources[i]), inner)}
+		schema, err = n.bind(query)
+	}
 	if sql.ErrNoTablesUsed.Is(err) {
 		return false, nil
 	}

@@ -22,6 +22,8 @@ type translator struct {
 	plan *expansion
 	// with has the common table expressions that are in scope.
 	with ast.With
+	// sources has the FROM of each enclosing SELECT, and then of the current one.
+	sources []ast.TableExprs
 	// windows has the named windows of the current SELECT.
 	windows ast.Window
 	// alias returns the selected expression that a name stands for, or nil. alias may be nil.
