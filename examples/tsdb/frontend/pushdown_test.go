@@ -121,6 +121,7 @@ func (s *pushdownSystem) testForms(t *testing.T) {
 		{"SELECT COUNT(*) FROM m WHERE id = 1 AND id = 2", "filter id = 1 AND id = 2; count(*)"},
 		{"SELECT COUNT(*) FROM m WHERE host LIKE 'a%'", "count(*) for each host"},
 		{"SELECT COUNT(DISTINCT host), SUM(n) FROM m", "sum(n) for each host"},
+		{"SELECT MAX(n) FROM m GROUP BY DATE(ts) ORDER BY ts", "max(n), min(ts) for each bucket(ts, 24h0m0s)"},
 		{"SELECT host FROM m GROUP BY host HAVING SUM(n) > 0", "sum(n) for each host"},
 		{"SELECT DISTINCT host FROM m", "first 1 for each host"},
 		{"SELECT MIN(n) FROM m UNION ALL SELECT MAX(n) FROM m", "max(n) | min(n)"},

@@ -28,6 +28,8 @@ func TestClauses(t *testing.T) {
 		{"SELECT (SELECT x + 1 AS y FROM (SELECT m.id AS x) d GROUP BY y) FROM m", "2\n3\n4"},
 		{"SELECT ts, SUM(SUM(v)) OVER (ORDER BY ts) FROM m GROUP BY DATE(ts) ORDER BY ts", "2026-01-01 08:00:00|7\n2026-01-02 00:00:00|10"},
 		{"SELECT x FROM m, JSON_TABLE(JSON_ARRAY(id), '$[0]' COLUMNS (x INT PATH '$')) j ORDER BY x", "1\n2\n3"},
+		{"SHOW TABLES WHERE 1 IN (SELECT id FROM m)", "m"},
+		{"SHOW TABLES WHERE 4 IN (SELECT id FROM m)", ""},
 		{"SELECT SUM(r = s) FROM (SELECT RAND() AS r, (SELECT r) AS s FROM m) x", "3"},
 		{"SELECT COUNT(*) FROM (SELECT RAND() AS r FROM m a, m b, m c HAVING r > 0.5) x WHERE r <= 0.5", "0"},
 		{"SELECT COUNT(*) - COUNT(DISTINCT r) FROM (SELECT FLOOR(RAND() * 20) AS r FROM m a, m b, m c GROUP BY 1) x", "0"},

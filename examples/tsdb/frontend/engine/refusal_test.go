@@ -22,7 +22,7 @@ func TestRefusalsSayWhatToWrite(t *testing.T) {
 		{"WITH w AS (SELECT RAND() AS r) SELECT 1 FROM w a JOIN w b USING (r)", 1235, "in a table"},
 		{"WITH RECURSIVE c AS (SELECT 1 AS n UNION SELECT n + 1 FROM c) SELECT MAX(n) FROM c", 1235, "shorter series"},
 		{"INSERT INTO m VALUES (3, 'a', STR_TO_DATE('31/12/2025', '%m/%d/%Y'))", 1292, "31/12/2025"},
-		{"SHOW TABLES WHERE 1 IN (SELECT id FROM m)", 1235, "information_schema"},
+		{"SHOW VARIABLES WHERE 1 IN (SELECT id FROM m)", 1235, "@@name"},
 		{"SET @a = 2.5, @b = @a * 2", 1235, "two statements"},
 	})
 	checkResults(t, db, []queryCase{

@@ -108,6 +108,15 @@ func (r *rewriter) node(n sql.Node) sql.Node {
 		if c, from := clausesBelow(n); c != nil {
 			return r.selection(n.Projections, c, from)
 		}
+	case *plan.Filter: // the WHERE of SHOW. Subqueries find their columns only above a table.
+		if !hasClauses(n) {
+			break
+		}
+		var ids sql.ColSet
+		for range n.Schema() {
+			ids.Add(r.newID())
+		}
+		return plan.NewFilter(r.expr(n.Expression), plan.NewSubqueryAlias("", "", n.Child).WithColumns(ids))
 	case *plan.SetOp:
 		return r.setOperation(n)
 	case *plan.RecursiveCte:

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/dolthub/go-mysql-server/sql"
 	ast "github.com/dolthub/vitess/go/vt/sqlparser"
@@ -73,8 +74,8 @@ func (t translator) statement(stmt ast.Statement) ast.Statement {
 	case *ast.Show:
 		for _, f := range []*ast.ShowFilter{s.Filter, cmp.Or(s.ShowTablesOpt, &ast.ShowTablesOpt{}).Filter} {
 			if f != nil && f.Filter != nil {
-				if f.Filter = t.condition(f.Filter); len(t.subqueries) > 0 {
-					f.Filter = failing(expr.Refuse("a subquery in SHOW", "select from information_schema"))
+				if f.Filter = t.condition(f.Filter); len(t.subqueries) > 0 && strings.EqualFold(s.Type, "variables") {
+					f.Filter = failing(expr.Refuse("a subquery in SHOW VARIABLES", "select @@name"))
 				}
 			}
 		}
