@@ -2,5 +2,5 @@
 //
 // Each point becomes a row in the table named after its measurement. Tags and fields become
 // columns. Invalid points are skipped and reported in an InfluxDB-style "partial write" error. A
-// point overwrites a stored row with the same primary key, so clients can safely retry.
+// point overwrites the stored row of its series and time, so clients can safely retry.
 package influx

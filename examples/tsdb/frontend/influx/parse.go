@@ -70,8 +70,8 @@ func (s *source) Each(visit func(point) error) error {
 func (s *source) Refuse(p point, err error) { s.dropped.add(p.Number, nil, err) }
 
 // parseSample returns a sample of the points in body. It divides body into equal parts, and parses
-// the line in the middle of each. A long line may be returned more than once. Invalid lines are
-// skipped.
+// the line in the middle of each. A long line may be returned more than once. Invalid and very long
+// lines are skipped.
 func parseSample(body []byte, unit precision, now time.Time, parts int) []point {
 	var points []point
 	end, part := 0, 0
