@@ -55,6 +55,9 @@ func benchmark(ctx context.Context, c config, s *servers, out *local.StepPrinter
 			return err
 		}
 	}
+	if err := small.createHosts(ctx, s.tsdb.conn); err != nil {
+		return err
+	}
 	out.PrintRaw(tableHeading)
 	results := map[query]result{}
 	for _, q := range []query{buckets(large), buckets(small), highest(large), latest(large), latest(small), lateral(large), lateral(small)} {

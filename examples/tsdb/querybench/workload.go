@@ -47,6 +47,15 @@ func (t table) create(ctx context.Context, conn *sql.Conn) error {
 	return nil
 }
 
+// createHosts creates a table with a row for each host of t, like the table "tags" of TSBS.
+func (t table) createHosts(ctx context.Context, conn *sql.Conn) error {
+	_, err := conn.ExecContext(ctx, "CREATE TABLE hosts (host VARCHAR(64) PRIMARY KEY)")
+	if err == nil {
+		_, err = conn.ExecContext(ctx, "INSERT INTO hosts SELECT DISTINCT host FROM "+t.name)
+	}
+	return err
+}
+
 // query is a statement that returns points in a defined order.
 type query struct {
 	name, statement string
@@ -75,7 +84,7 @@ func latest(t table) query {
 
 // lateral returns the query "lastpoint" of TSBS. MariaDB lacks LATERAL.
 func lateral(t table) query {
-	statement := fmt.Sprintf("SELECT host, ts, busy FROM (SELECT DISTINCT host FROM %[1]s) h, "+
-		"LATERAL (SELECT ts, busy FROM %[1]s WHERE host = h.host ORDER BY ts DESC LIMIT 1) l ORDER BY host", t.name)
+	statement := fmt.Sprintf("SELECT host, ts, busy FROM hosts h, "+
+		"LATERAL (SELECT ts, busy FROM %s WHERE host = h.host ORDER BY ts DESC LIMIT 1) l ORDER BY host", t.name)
 	return query{name: "latest row, with LATERAL", statement: statement, table: t, forMariaDB: latest(t).statement, needsPushdown: true}
 }

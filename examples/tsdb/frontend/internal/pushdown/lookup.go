@@ -23,7 +23,7 @@ import (
 // A correlated subquery asks the datanodes for each outer row, up to these numbers of times. Then
 // it reads the rows for all outer rows at once. That pays off early if it takes only key seeks.
 const (
-	maxSeekLookups = 8
+	maxSeekLookups = 2
 	maxLookups     = 100
 )
 
