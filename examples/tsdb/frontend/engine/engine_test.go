@@ -17,6 +17,7 @@ import (
 
 func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("github.com/golang/glog.(*loggingT).flushDaemon"),
+		goleak.IgnoreAnyFunction("github.com/dlclark/regexp2/v2.runClock"), // ends with the last timeout
 		goleak.IgnoreAnyFunction("github.com/dolthub/vitess/go/mysql.init.0.func1"),
 		goleak.IgnoreAnyFunction("os/signal.NotifyContext.func1")) // of go test -fuzz
 }

@@ -282,7 +282,7 @@ func (j *jsonCollection) add(operands []Value) error {
 		return cmp.Or(err, Refuse("NULL as a key of JSON", "use COALESCE"))
 	}
 	j.object[key.(string)] = member.Val
-	return checkKey(key.(string))
+	return nil
 }
 
 func (j *jsonCollection) result(*sql.Context) (Value, error) {

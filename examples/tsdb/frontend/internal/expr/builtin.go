@@ -9,6 +9,7 @@ import (
 	"github.com/dolthub/go-mysql-server/sql"
 	"github.com/dolthub/go-mysql-server/sql/expression"
 	"github.com/dolthub/go-mysql-server/sql/expression/function"
+	"github.com/dolthub/go-mysql-server/sql/types"
 	"github.com/dolthub/vitess/go/mysql"
 )
 
@@ -47,7 +48,7 @@ func builtin(c *Call) Value {
 		case 's':
 			row[i] = c.text(i)
 		case 'j':
-			row[i] = c.document(i)
+			row[i] = asDocument(types.DeepCopyJson(c.document(i)))
 		default:
 			row[i] = toEngine(c.as(i, s), s)
 		}

@@ -3,11 +3,11 @@ package expr
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"strings"
 	"time"
 	"unicode"
 
+	"github.com/dlclark/regexp2/v2"
 	"github.com/dolthub/go-mysql-server/sql"
 	"github.com/dolthub/go-mysql-server/sql/expression"
 	"github.com/dolthub/go-mysql-server/sql/types"
@@ -64,9 +64,11 @@ type Call struct {
 
 	// These fields keep work from row to row.
 	builtin sql.Expression
-	pattern *regexp.Regexp
-	list    *constantList
-	zones   map[string]*time.Location
+	pattern *regexp2.Regexp
+	// patternKey has the flags and the source of pattern.
+	patternKey [2]string
+	list       *constantList
+	zones      map[string]*time.Location
 }
 
 type argument struct {

@@ -54,7 +54,7 @@ func Cast(e sql.Expression, typeName string, length, scale int) (sql.Expression,
 			to.kind = kindTime
 		}
 	case "json":
-		to, d.eval = jsonShape, func(c *Call) Value { return c.document(0) }
+		to, d.eval = jsonShape, func(c *Call) Value { return asDocument(c.document(0)) }
 	default:
 		return nil, Refuse("CAST AS "+strings.ToUpper(typeName), "use SIGNED, DECIMAL, DOUBLE, CHAR, DATE or DATETIME")
 	}

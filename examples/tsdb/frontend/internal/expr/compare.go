@@ -36,8 +36,7 @@ func (s shape) order(a, b Value) int {
 	case string:
 		return strings.Compare(s.sortKey(a), s.sortKey(b.(string)))
 	}
-	order, _ := types.CompareJSON(a, b) // fails only for values that are not JSON
-	return order
+	return compareJSON(a.(types.JSONDocument).Val, b.(types.JSONDocument).Val)
 }
 
 // isBytewise reports whether strings of the shape s are compared byte by byte.
@@ -190,7 +189,8 @@ func isCondition(e sql.Expression) bool {
 	case *expression.Literal:
 		return e.Type() == types.Boolean
 	case *Call:
-		return slices.Contains([]string{"=", "<", "<=", ">", ">=", "<=>", "between", "in", "isnull", "is true", "is false", "xor", "like", "regexp_like"}, e.name)
+		return slices.Contains([]string{"=", "<", "<=", ">", ">=", "<=>", "between", "in", "isnull", "is true", "is false", "xor", "like", "regexp_like",
+			"json_valid", "json_contains", "json_contains_path", "json_overlaps"}, e.name)
 	}
 	return false
 }

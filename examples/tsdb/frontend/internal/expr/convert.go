@@ -58,6 +58,9 @@ func fromEngine(v Value, s shape) (Value, error) {
 
 // toEngine is the reverse of fromEngine.
 func toEngine(v Value, s shape) Value {
+	if document, ok := v.(types.JSONDocument); ok {
+		return exactJSON{document}
+	}
 	if text, ok := v.(string); ok && s.kind == kindBytes {
 		if s.isGeometry {
 			v, _, _ = types.GeometryType{}.Convert(context.Background(), text) // the engine has serialized it
@@ -174,11 +177,11 @@ func toDecimal(v Value, from shape, whole bool) (decimal.Decimal, error) {
 		text, _ := toText(v, from)
 		return decimal.NewFromString(text[:1] + timeSeparators.Replace(text[1:]))
 	case types.JSONDocument:
-		if f, ok := x.Val.(float64); ok {
-			return toDecimal(f, floatShape, whole)
-		}
+		return toDecimal(x.Val, from, whole)
+	case bool:
+		return decimal.NewFromInt(truth(x)), nil
 	}
-	return decimal.Zero, Refuse("using JSON that is not a number as a number", "use JSON_UNQUOTE")
+	return decimal.Zero, nil // other JSON
 }
 
 var timeSeparators = strings.NewReplacer("-", "", ":", "", " ", "")
@@ -230,7 +233,7 @@ func toText(v Value, from shape) (string, error) {
 		whole, _, _ := strings.Cut(x.String(), ".")
 		return whole + fraction(x.AsTimeDuration().Abs()%time.Second, from.scale), nil
 	case types.JSONDocument:
-		return x.JSONString()
+		return string(appendJSON(nil, x.Val)), nil
 	}
 	return fmt.Sprint(v), nil
 }

@@ -10,6 +10,7 @@ const (
 	erUnknownFunction     = 1305
 	erWrongValue          = 1525
 	erWrongParameterCount = 1582
+	erRegexpTimeout       = 3699
 	erOutOfRange          = 1690
 )
 

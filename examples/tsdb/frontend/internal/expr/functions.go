@@ -132,7 +132,7 @@ var functions = byName(map[string]definition{
 	"instr":          {"ss", anInt, func(c *Call) Value { return c.locate(1, 0, 1) }},
 	"find_in_set":    {"ss", anInt, findInSet},
 	"like":           {"ssb", anInt, like},
-	"regexp_like":    regular("ss?b", 2, anInt, func(c *Call) Value { return c.pattern.MatchString(c.text(0)) }),
+	"regexp_like":    regular("ss?b", 2, anInt, func(c *Call) Value { return c.match(1, 1) != nil }),
 	"regexp_substr":  regular("ss?iib", 4, sameText, regexpSubstring),
 	"regexp_instr":   regular("ss?iiib", 5, anInt, regexpPosition),
 	"regexp_replace": regular("sss?iib", 5, sameText, regexpReplace),
@@ -203,18 +203,27 @@ var functions = byName(map[string]definition{
 	"str_to_date":    {"bb", parseResult, textToTime},
 
 	// JSON
-	"json_array":   {"?_*", aJSON, jsonArray},
-	"json_object":  {"?_*", aJSON, jsonObject},
-	"json_extract": atPath("ju", jsonShape, asDocument),
-	"json_value":   atPath("ju", textShape, jsonScalar),
-	"json_length":  atPath("j?u", intShape, jsonLength),
-	"json_unquote": {"u", aText, jsonUnquote},
+	"json_array":         {"?_*", aJSON, jsonArray},
+	"json_object":        {"?_*", aJSON, jsonObject},
+	"json_extract":       atPaths("ju*", 1, jsonShape, func(_ *Call, v Value) Value { return asDocument(v) }),
+	"json_value":         atPaths("ju", 1, textShape, jsonScalar),
+	"json_length":        atPaths("j?u", 1, intShape, jsonLength),
+	"json_keys":          atPaths("j?u", 1, jsonShape, jsonKeys),
+	"json_contains":      atPaths("jj?u", 2, intShape, func(c *Call, v Value) Value { return c.containsJSON(v, c.document(1)) }),
+	"json_contains_path": {"ju_*", anInt, jsonContainsPath},
+	"json_search":        {"juu?_u*", aJSON, jsonSearch},
+	"json_overlaps":      {"jj", anInt, jsonOverlaps},
+	"json_depth":         {"j", anInt, func(c *Call) Value { return jsonDepth(c.document(0)) }},
+	"json_type":          {"j", aText, jsonType},
+	"json_pretty":        {"j", aText, jsonPretty},
+	"json_merge_patch":   {"__*", aJSON, jsonMergePatch},
+	"json_quote":         {"j", aText, func(c *Call) Value { return appendJSON(nil, c.bytes(0)) }},
+	"json_unquote":       {"u", aText, jsonUnquote},
 	"json_valid": {"v", anInt, func(c *Call) Value {
 		return (c.args[0].kind == kindText || c.args[0].kind == kindJSON) && json.Valid([]byte(c.bytes(0)))
 	}},
-	"json_keys":                    {"j", aJSON, builtin},
-	"json_depth":                   {"j", anInt, builtin},
-	"json_contains, json_overlaps": {"jj", anInt, builtin},
+
+	"json_set, json_insert, json_replace, json_remove, json_array_append, json_array_insert": {"j_*", aJSON, jsonChange},
 
 	"json_merge, json_merge_preserve": {"jj*", aJSON, builtin},
 })

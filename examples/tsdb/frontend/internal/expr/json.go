@@ -1,156 +1,177 @@
 package expr
 
 import (
+	"cmp"
+	"context"
 	"encoding/json"
-	"math"
-	"regexp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/dolthub/go-mysql-server/sql"
 	"github.com/dolthub/go-mysql-server/sql/types"
+	"github.com/shopspring/decimal"
 )
 
-// The engine keeps the numbers of JSON as floats.
-var errLongJSONInteger = Refuse("an integer of more than 15 digits in JSON", "write it as a string")
-
-// toJSON returns v as a JSON value. Text becomes a JSON string.
+// toJSON returns v as a JSON value. Text becomes a JSON string, and a number keeps its Go type.
 func toJSON(v Value, from shape) (Value, error) {
 	if document, ok := v.(sql.JSONWrapper); ok {
 		v, err := document.ToInterface()
-		return types.JSONDocument{Val: v}, err
+		return asDocument(v), err
 	}
-	to := textShape
 	switch {
 	case from.isCondition:
 		return asDocument(v != Value(int64(0))), nil
 	case from.kind == kindBytes:
 		return nil, Refuse("a binary string in JSON", "use HEX")
 	case from.isNumber():
-		to = floatShape
+		return asDocument(v), nil
 	case from.isTemporal():
 		from.scale = maxTimeScale
 	}
-	v, err := convert(v, from, to)
-	if f, ok := v.(float64); ok && math.Abs(f) >= 1e15 {
-		err = errLongJSONInteger
-	}
-	return types.JSONDocument{Val: v}, err
-}
-
-var jsonScalarPattern = regexp.MustCompile(`"(?:\\.|[^"\\])*"\s*:?|[\d.]+`)
-
-// document returns argument i as JSON. Text is parsed.
-func (c *Call) document(i int) Value {
-	if c.args[i].kind != kindText {
-		return c.as(i, jsonShape)
-	}
-	var document types.JSONDocument
-	if err := json.Unmarshal([]byte(c.bytes(i)), &document.Val); err != nil {
-		return c.refuse("of invalid JSON", "test it with JSON_VALID")
-	}
-	for _, scalar := range jsonScalarPattern.FindAllString(c.bytes(i), -1) {
-		if strings.HasSuffix(scalar, ":") && !strings.Contains(scalar, `\u`) {
-			c.fail(checkKey(strings.Trim(scalar, "\": \t\r\n")))
-		}
-		if len(integerPrefix.FindString(scalar)) > 15 {
-			return c.fail(errLongJSONInteger)
-		}
-	}
-	return document
-}
-
-// member returns argument i as a member of an array or an object.
-func (c *Call) member(i int) Value {
-	return arg[types.JSONDocument](c, i, jsonShape).Val
-}
-
-func jsonArray(c *Call) Value {
-	array := make(types.JsonArray, len(c.args))
-	for i := range array {
-		array[i] = c.member(i)
-	}
-	return types.JSONDocument{Val: array}
-}
-
-// checkKey refuses the keys that the engine would print without their escapes.
-func checkKey(key string) error {
-	if strings.ContainsFunc(key, func(r rune) bool { return r == '"' || r == '\\' || r < ' ' }) {
-		return Refuse("a key of JSON that needs an escape", "remove quotes, backslashes and control characters with REPLACE")
-	}
-	return nil
-}
-
-func jsonObject(c *Call) Value {
-	object := types.JsonObject{}
-	for i := 0; i < len(c.args); i += 2 {
-		if i+1 == len(c.args) || c.get(i) == nil {
-			return c.refuse("without a key or a value", "give pairs whose keys are not NULL")
-		}
-		c.fail(checkKey(c.bytes(i)))
-		object[arg[string](c, i, textShape)] = c.member(i + 1)
-	}
-	return types.JSONDocument{Val: object}
-}
-
-var jsonStepPattern = regexp.MustCompile(`^(?:\.([\pL_][\pL\w]*)|\."([^"\\]*)"|\[(\d+)\])`)
-
-// lookup follows the path in argument i, if there is one, through the document in argument 0.
-func (c *Call) lookup(i int) (v Value, found bool) {
-	document, found := c.document(0).(types.JSONDocument)
-	path, valid := strings.CutPrefix(c.bytes(i), "$")
-	for v = document.Val; path != "" || !valid && i < len(c.args); {
-		step := jsonStepPattern.FindStringSubmatch(path)
-		if step == nil || !valid {
-			return c.refuse("with this path", "use only keys and indexes, as in '$.a[0]'"), false
-		}
-		has := false
-		if array, isArray := v.(types.JsonArray); step[3] == "" {
-			object, _ := v.(types.JsonObject)
-			v, has = object[step[1]+step[2]]
-		} else if n := atoi(step[3]); n < len(array) {
-			v, has = array[n], true
-		} else {
-			has = !isArray && n == 0
-		}
-		path, found = path[len(step[0]):], found && has
-	}
-	return v, found
-}
-
-// atPath defines a function of the value at a path.
-func atPath(params string, result shape, f func(Value) Value) definition {
-	return definition{params, returns(result), func(c *Call) Value {
-		if v, found := c.lookup(1); found {
-			return f(v)
-		}
-		return nil
-	}}
+	v, err := convert(v, from, textShape)
+	return asDocument(v), err
 }
 
 func asDocument(v Value) Value { return types.JSONDocument{Val: v} }
 
-func jsonScalar(v Value) Value {
-	if _, isText := v.(string); isText || v == nil {
-		return v
+// document returns the JSON value of argument i. Text is parsed.
+func (c *Call) document(i int) (v Value) {
+	if c.args[i].kind != kindText {
+		return c.member(i)
 	}
-	return asDocument(v)
+	decoder := json.NewDecoder(strings.NewReader(c.bytes(i)))
+	decoder.UseNumber()
+	if decoder.Decode(&v) != nil || strings.TrimSpace(c.bytes(i)[decoder.InputOffset():]) != "" {
+		return c.refuse("of invalid JSON", "test it with JSON_VALID")
+	}
+	return copyJSON(v, func(v Value) Value {
+		if n, ok := v.(json.Number); ok {
+			return cmp.Or(orNull(n.Int64()), orNull(strconv.ParseUint(n.String(), 10, 64)), c.check(n.Float64()))
+		}
+		return v
+	})
 }
 
-func jsonLength(v Value) Value {
+// member returns argument i as a member of an array or an object.
+func (c *Call) member(i int) Value { return arg[types.JSONDocument](c, i, jsonShape).Val }
+
+// copyJSON returns v with other scalars.
+func copyJSON(v Value, scalar func(Value) Value) Value {
 	switch v := v.(type) {
 	case types.JsonArray:
-		return len(v)
+		array := make(types.JsonArray, len(v))
+		for i, member := range v {
+			array[i] = copyJSON(member, scalar)
+		}
+		return array
 	case types.JsonObject:
-		return len(v)
+		object := make(types.JsonObject, len(v))
+		for name, member := range v {
+			object[name] = copyJSON(member, scalar)
+		}
+		return object
 	}
-	return 1
+	return scalar(v)
 }
 
-func jsonUnquote(c *Call) Value {
-	text := c.bytes(0)
-	if len(text) > 1 && text[0] == '"' && text[len(text)-1] == '"' {
-		document, _ := c.document(0).(types.JSONDocument)
-		return document.Val
+// exactJSON is a document in the hands of the engine. By itself, the engine prints keys without
+// their escapes, and compares integers as floats.
+type exactJSON struct{ types.JSONDocument }
+
+// GetBytes implements types.JSONBytes.
+func (j exactJSON) GetBytes() ([]byte, error) { return appendJSON(nil, j.Val), nil }
+
+// Type implements types.ComparableJSON.
+func (j exactJSON) Type(context.Context) (string, error) { return jsonTypeOf(j.Val), nil }
+
+// Compare implements types.ComparableJSON.
+func (j exactJSON) Compare(other Value) (order int, err error) {
+	if document, ok := other.(sql.JSONWrapper); ok {
+		other, err = document.ToInterface()
 	}
-	return text
+	return compareJSON(j.Val, other), err
+}
+
+// members returns the values of an array, or the keys and values of an object in MySQL's order.
+func members(v Value) (keys []string, values types.JsonArray) {
+	values, _ = v.(types.JsonArray)
+	if object, ok := v.(types.JsonObject); ok {
+		keys = slices.SortedFunc(maps.Keys(object), func(a, b string) int { return cmp.Or(len(a)-len(b), strings.Compare(a, b)) })
+		for _, key := range keys {
+			values = append(values, object[key])
+		}
+	}
+	return keys, values
+}
+
+func appendJSON(text []byte, v Value) []byte {
+	brackets := "[]"
+	switch v := v.(type) {
+	case types.JsonArray:
+	case types.JsonObject:
+		brackets = "{}"
+	case float64:
+		return append(text, FormatFloat(v)...)
+	case decimal.Decimal:
+		return append(text, v.StringFixed(max(0, -v.Exponent()))...)
+	default:
+		scalar, _ := types.MarshallJsonValue(v) // fails only for values that are not JSON
+		return append(text, scalar...)
+	}
+	text = append(text, brackets[0])
+	keys, values := members(v)
+	for i, member := range values {
+		if i > 0 {
+			text = append(text, ", "...)
+		}
+		if keys != nil {
+			text = append(appendJSON(text, keys[i]), ": "...)
+		}
+		text = appendJSON(text, member)
+	}
+	return append(text, brackets[1])
+}
+
+func jsonTypeOf(v Value) string {
+	switch v.(type) {
+	case nil:
+		return "NULL"
+	case bool:
+		return "BOOLEAN"
+	case string:
+		return "STRING"
+	case types.JsonObject:
+		return "OBJECT"
+	case uint64:
+		return "UNSIGNED INTEGER"
+	case float64:
+		return "DOUBLE"
+	case decimal.Decimal:
+		return "DECIMAL"
+	case int, int64:
+		return "INTEGER"
+	}
+	return "ARRAY"
+}
+
+// jsonRanks orders values of different types. Numbers have the rank 0.
+var jsonRanks = map[string]int{"NULL": -1, "STRING": 1, "OBJECT": 2, "ARRAY": 3, "BOOLEAN": 4}
+
+func compareJSON(a, b Value) int {
+	keysA, valuesA := members(a)
+	keysB, valuesB := members(b)
+	switch rankA, rankB := jsonRanks[jsonTypeOf(a)], jsonRanks[jsonTypeOf(b)]; {
+	case rankA != rankB:
+		return cmp.Compare(rankA, rankB)
+	case len(valuesA)+len(valuesB) > 0:
+		return cmp.Or(cmp.Compare(len(keysA), len(keysB)), slices.Compare(keysA, keysB), slices.CompareFunc(valuesA, valuesB, compareJSON))
+	case rankA == 0:
+		x, _ := toDecimal(a, jsonShape, false) // numbers never fail
+		y, _ := toDecimal(b, jsonShape, false)
+		return x.Cmp(y)
+	}
+	return strings.Compare(fmt.Sprint(a), fmt.Sprint(b))
 }

@@ -1,7 +1,6 @@
 package expr
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 )
@@ -36,12 +35,13 @@ const (
 	anyCharacters
 )
 
-func like(c *Call) Value {
-	source, escape := []rune(c.text(1)), c.bytes(2)
-	if len(escape) > 1 {
-		return c.refuse("with this ESCAPE", "use one ASCII character")
+func like(c *Call) Value { return c.isLike(c.text(0), c.text(1), c.bytes(2)) }
+
+func (c *Call) isLike(text, wildcards, escape string) bool {
+	if characterCount(escape) > 1 {
+		c.refuse("with this ESCAPE", "use one character")
 	}
-	weights := c.texts.weights(c.text(1))
+	source, weights := []rune(wildcards), c.texts.weights(wildcards)
 	pattern := weights[:0]
 	for i := 0; i < len(source); i++ {
 		switch {
@@ -54,7 +54,7 @@ func like(c *Call) Value {
 		}
 		pattern = append(pattern, weights[i])
 	}
-	return matchWildcards(c.texts.weights(c.text(0)), pattern)
+	return matchWildcards(c.texts.weights(text), pattern)
 }
 
 // matchWildcards backtracks only to the last "%", which is enough.
@@ -75,98 +75,4 @@ func matchWildcards(text, pattern []rune) bool {
 		}
 	}
 	return true
-}
-
-// asciiClasses matches the classes that hold only ASCII in Go, and all of Unicode in MySQL.
-var asciiClasses = regexp.MustCompile(`\\[wWbB]|\[:`)
-
-// regular defines a function of a text and a regular expression. The optional argument at
-// flagsIndex has the flags.
-func regular(params string, flagsIndex int, result func(*Call) shape, eval func(*Call) Value) definition {
-	return definition{params, result, func(c *Call) Value {
-		text, source, flags := c.text(0), c.text(1), c.bytes(flagsIndex)
-		switch {
-		case c.texts.kind == kindBytes:
-			return c.refuse("of a binary string", "use CAST(… AS CHAR)")
-		case source == "" || source[0] == '{':
-			return c.refuse("with a pattern that is empty or starts with {", `use ^ or \{`)
-		case strings.Trim(flags, "cimn") != "":
-			return c.refuse("with these flags", "use c, i, m or n")
-		case characterCount(text) != int64(len(text)) && asciiClasses.MatchString(source):
-			return c.refuse(`with \w, \b or [:class:] on text that is not ASCII`, `use \p{L} or a list of characters`)
-		case strings.HasSuffix(text, "\n") && strings.Contains(source, "$") && !strings.Contains(flags, "m"):
-			return c.refuse("with $ on text that ends with a newline", `use \z or the flag m`)
-		}
-		if strings.HasSuffix(c.texts.collation.Name(), "_ci") {
-			flags = "i" + flags
-		}
-		if source = regexpFlags.Replace(flags) + source; c.pattern == nil || c.pattern.String() != source {
-			var err error
-			if c.pattern, err = regexp.Compile(source); err != nil {
-				return c.refuse("with this pattern", "use the syntax of RE2 ("+err.Error()+")")
-			}
-		}
-		return eval(c)
-	}}
-}
-
-var regexpFlags = strings.NewReplacer("c", "(?-i)", "i", "(?i)", "m", "(?m)", "n", "(?s)")
-
-// matches returns the submatches of one occurrence, or of all for 0. The optional argument at
-// startIndex is the position to search from.
-func (c *Call) matches(startIndex int, occurrence int64) [][]int {
-	if c.intOr(startIndex, 1) != 1 {
-		c.refuse("from a position other than 1", "use SUBSTRING")
-	}
-	if occurrence != 1 && c.pattern.MatchString("") && !strings.HasPrefix(c.text(1), "^") {
-		c.refuse("with a pattern that matches the empty text", "use + instead of *, or start with ^")
-	}
-	if !c.reserve(16 * int64(c.pattern.NumSubexp()) * int64(len(c.text(0)))) {
-		return nil
-	}
-	all := c.pattern.FindAllStringSubmatchIndex(c.text(0), -1)
-	switch {
-	case occurrence == 0:
-		return all
-	case occurrence > int64(len(all)):
-		return nil
-	}
-	return all[max(1, occurrence)-1:][:min(1, len(all))]
-}
-
-func regexpSubstring(c *Call) Value {
-	if m := c.matches(2, max(1, c.smallInt(3))); len(m) > 0 {
-		return c.text(0)[m[0][0]:m[0][1]]
-	}
-	return nil
-}
-
-func regexpPosition(c *Call) Value {
-	if m := c.matches(2, max(1, c.smallInt(3))); len(m) > 0 {
-		return 1 + characterCount(c.text(0)[:m[0][truth(c.int(4) != 0)]])
-	}
-	return 0
-}
-
-var replacementToken = regexp.MustCompile(`\\.?|\$\d*`)
-
-func regexpReplace(c *Call) Value {
-	template := replacementToken.ReplaceAllStringFunc(c.text(2), func(token string) string {
-		if token[0] == '\\' {
-			return strings.ReplaceAll(token[1:], "$", "$$")
-		}
-		if token == "$" || atoi(token[1:]) > c.pattern.NumSubexp() {
-			c.refuse("with "+token+" in the replacement", "use the number of a group")
-		}
-		return "${" + token[1:] + "}"
-	})
-	var replaced []byte
-	text, end := c.text(0), 0
-	for _, m := range c.matches(3, c.smallInt(4)) {
-		if !c.reserve(2 * int64(len(replaced)+len(template)+strings.Count(template, "$")*(m[1]-m[0]))) {
-			return nil
-		}
-		replaced, end = c.pattern.ExpandString(append(replaced, text[end:m[0]]...), template, text, m), m[1]
-	}
-	return string(replaced) + text[end:]
 }
