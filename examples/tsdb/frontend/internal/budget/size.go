@@ -21,8 +21,9 @@ func sizeAt(v any, depth int64) int64 {
 		size += int64(len(v))
 	case types.GeometryValue:
 		size += int64(len(v.Serialize()))
-	case types.JSONDocument:
-		return sizeAt(v.Val, depth)
+	case sql.JSONWrapper:
+		document, _ := v.ToInterface() // an invalid document fails where it is used
+		return sizeAt(document, depth)
 	case types.JsonArray:
 		for _, member := range v {
 			size += sizeAt(member, depth+1)

@@ -187,22 +187,21 @@ func (v *variance) result(*sql.Context) (Value, error) {
 }
 
 type bitFold struct {
-	name string
+	of   *Aggregate
 	bits uint64
 }
 
 func newBitFold(a *Aggregate) accumulator {
-	return &bitFold{a.Name, -uint64(truth(a.Name == "bit_and"))}
+	return &bitFold{a, -uint64(truth(a.Name == "bit_and"))}
 }
 
 func (b *bitFold) add(operands []Value) error {
-	n, isUnsigned := operands[0].(uint64)
-	if signed, ok := operands[0].(int64); ok {
-		n = uint64(signed)
-	} else if !isUnsigned {
-		return Refuse(strings.ToUpper(b.name)+" of other types than integers", "use CAST(… AS UNSIGNED)")
+	s := b.of.operands.shapes[0]
+	n, err := toBits(operands[0], s)
+	if err != nil || s.isBinaryString() {
+		return cmp.Or(err, Refuse(strings.ToUpper(b.of.Name)+" of a binary string", "use CAST(… AS UNSIGNED)"))
 	}
-	switch b.name {
+	switch b.of.Name {
 	case "bit_and":
 		b.bits &= n
 	case "bit_or":

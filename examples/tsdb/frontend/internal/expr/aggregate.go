@@ -108,9 +108,6 @@ func (s Spec) New(operands ...sql.Expression) (sql.Expression, error) {
 	}
 	a := &Aggregate{Spec: s, operands: NewList(operands...)}
 	a.result = d.result(a.operands.shapes[:s.Arguments])
-	if (s.Name == "sum" || s.Name == "avg") && a.operands.shapes[0].isTemporal() {
-		return nil, Refuse(strings.ToUpper(s.Name)+" of times", "use UNIX_TIMESTAMP or TIME_TO_SEC")
-	}
 	return a, nil
 }
 

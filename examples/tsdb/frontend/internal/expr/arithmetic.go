@@ -3,7 +3,6 @@ package expr
 import (
 	"cmp"
 	"math"
-	"slices"
 	"strconv"
 
 	"github.com/shopspring/decimal"
@@ -23,7 +22,7 @@ func arithmeticResult(c *Call) shape {
 	case k == kindFloat:
 		return floatShape
 	case c.name == "/":
-		return shape{kind: kindDecimal, scale: min(sameNumber(c).scale+divisionScale, maxScale)}
+		return shape{kind: kindDecimal, scale: min(a.scale+divisionScale, maxScale)}
 	case c.name == "*":
 		return shape{kind: k, scale: min(a.scale+b.scale, maxScale)}
 	case c.name == "%" && k.isInteger():
@@ -44,6 +43,9 @@ func arithmetic(approximate func(a, b float64) float64, exact func(a, b decimal.
 			if r := approximate(a, b); max(math.Abs(a), math.Abs(b), math.Abs(r)) < 1<<52 {
 				return int64(r)
 			}
+		}
+		if c.name == "div" && c.args[1].kind == kindFloat && math.Abs(c.float(0)) < math.Abs(c.float(1))/2 {
+			return 0 // also for a divisor beyond DECIMAL
 		}
 		a, b := c.decimal(0), c.decimal(1)
 		if c.err != nil {
@@ -93,10 +95,10 @@ func unary(result func(*Call) shape, approximate func(float64) float64, exact fu
 	}}
 }
 
-// sameNumber refuses the arguments that MySQL would turn into a float, although they are exact.
+// sameNumber follows MySQL, which turns some exact arguments into floats.
 func sameNumber(c *Call) shape {
 	if a := c.args[0]; a.isHex || a.isTemporal() && a.scale > 0 {
-		c.refuse("of a hexadecimal literal, or of a time with a fraction", "use CAST or UNIX_TIMESTAMP")
+		return floatShape
 	}
 	return c.args[0].target
 }
@@ -106,6 +108,9 @@ func wholeNumber(c *Call) shape { return shape{kind: sameNumber(c).kind} }
 func negatedNumber(c *Call) shape {
 	if s := sameNumber(c); s.kind != kindUint {
 		return s
+	}
+	if c.args[0].isConstant {
+		return decimalShape
 	}
 	return intShape
 }
@@ -183,21 +188,13 @@ func arcTangent(c *Call) Value {
 	return math.Atan2(c.float(0), c.float(1))
 }
 
-// bits returns argument i in two's complement.
-func (c *Call) bits(i int) uint64 {
-	if c.args[i].numeric().kind == kindUint || c.args[i].isString() && c.float(i) > 0 {
-		return arg[uint64](c, i, uintShape)
+// random is RAND with a seed. A constant seed starts one sequence for the whole statement.
+func random(c *Call) Value {
+	const modulus = 1<<30 - 1
+	if seed := uint32(c.smallInt(0)); c.generation == 1 || !c.args[0].isConstant {
+		c.seeds = [2]uint64{uint64(seed*0x10001 + 55555555), uint64(seed * 0x10000001)}
 	}
-	return uint64(c.int(i))
-}
-
-func bitResult(c *Call) shape {
-	if slices.ContainsFunc(c.args, func(a argument) bool { return a.kind == kindBytes && !a.isHex }) {
-		c.refuse("of a binary string", "use CAST(… AS UNSIGNED)")
-	}
-	return uintShape
-}
-
-func bitwise(f func(a, b uint64) uint64) definition {
-	return definition{"vv", bitResult, func(c *Call) Value { return f(c.bits(0), c.bits(1)) }}
+	c.seeds[0] = (3*c.seeds[0] + c.seeds[1]) % modulus
+	c.seeds[1] = (c.seeds[0] + c.seeds[1] + 33) % modulus
+	return float64(c.seeds[0]) / modulus
 }

@@ -49,6 +49,8 @@ func builtin(c *Call) Value {
 			row[i] = c.text(i)
 		case 'j':
 			row[i] = asDocument(types.DeepCopyJson(c.document(i)))
+		case 'b':
+			row[i] = []byte(c.encoded(i))
 		default:
 			row[i] = toEngine(c.as(i, s), s)
 		}
@@ -62,7 +64,7 @@ func builtin(c *Call) Value {
 // uncompared defines each function of the engine that the table of functions lacks.
 var uncompared = definition{"?_*", engineResult, func(c *Call) Value {
 	if c.generation == 1 {
-		warnOnce(c.ctx, "the function "+strings.ToUpper(c.name)+" is not tested against MySQL, and its result may differ")
+		warnOnce(c.ctx, mysql.ERNotSupportedYet, "the function "+strings.ToUpper(c.name)+" is not tested against MySQL, and its result may differ")
 	}
 	return builtin(c)
 }}
@@ -75,9 +77,9 @@ func engineResult(c *Call) shape {
 }
 
 // warnOnce adds a warning, unless the statement has it already.
-func warnOnce(ctx *sql.Context, message string) {
+func warnOnce(ctx *sql.Context, code int, message string) {
 	if ctx != nil && !slices.ContainsFunc(ctx.Warnings(), func(w *sql.Warning) bool { return w.Message == message }) {
-		ctx.Warn(mysql.ERNotSupportedYet, "%s", message)
+		ctx.Warn(code, "%s", message)
 	}
 }
 
@@ -91,7 +93,7 @@ var (
 
 // IsLeftToEngine reports whether the engine evaluates the named function by itself.
 func IsLeftToEngine(name string) bool {
-	return slices.Contains(sessionFunctions, name) || IsVolatile(name)
+	return name == "icu_version" || slices.Contains(sessionFunctions, name) || IsVolatile(name)
 }
 
 // IsVolatile reports whether each call of the named function may have another result.

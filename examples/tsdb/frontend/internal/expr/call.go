@@ -3,6 +3,7 @@ package expr
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"strings"
 	"time"
 	"unicode"
@@ -11,6 +12,7 @@ import (
 	"github.com/dolthub/go-mysql-server/sql"
 	"github.com/dolthub/go-mysql-server/sql/expression"
 	"github.com/dolthub/go-mysql-server/sql/types"
+	"github.com/dolthub/vitess/go/mysql"
 	"github.com/shopspring/decimal"
 
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/budget"
@@ -33,7 +35,7 @@ type definition struct {
 //   - v: any value
 //   - _: an argument that the function evaluates itself, and that may be NULL
 var paramShapes = map[byte]shape{
-	'i': intShape, 'x': decimalShape, 'f': floatShape, 'u': textShape, 'b': bytesShape,
+	'i': intShape, 'f': floatShape, 'u': textShape, 'b': bytesShape,
 	'd': datetimeShape, 't': timeShape,
 }
 
@@ -68,6 +70,7 @@ type Call struct {
 	// patternKey has the flags and the source of pattern.
 	patternKey [2]string
 	list       *constantList
+	seeds      [2]uint64
 	zones      map[string]*time.Location
 }
 
@@ -100,7 +103,7 @@ func newCall(name string, d definition, args ...sql.Expression) (*Call, error) {
 	if params = required + optional; len(args) < len(required) || len(args) > len(params) && !repeats {
 		return nil, wrongParameterCount(name)
 	}
-	c := &Call{name: name, definition: d, args: make([]argument, len(args)), texts: textShape, isConstant: true, workFactor: workFactor(name)}
+	c := &Call{name: name, definition: d, args: make([]argument, len(args)), texts: textShape, isConstant: name != "rand", workFactor: workFactor(name)}
 	for i, e := range args {
 		if types.IsTuple(e.Type()) {
 			return nil, Refuse("an operand with several columns", "compare the columns one by one, or use IN (SELECT …)")
@@ -109,10 +112,6 @@ func newCall(name string, d definition, args ...sql.Expression) (*Call, error) {
 		switch a.target = paramShapes[a.param]; a.param {
 		case 'n':
 			a.target = a.numeric()
-		case 'j':
-			if a.kind != kindText && a.kind != kindJSON && a.kind != kindNull {
-				c.refuse("of "+a.String(), "use CAST(… AS JSON)")
-			}
 		case 's':
 			a.target, c.texts = bytesShape, stringOf(c.texts, a.shape)
 		}
@@ -141,6 +140,8 @@ func (c *Call) Eval(ctx *sql.Context, row sql.Row) (Value, error) {
 	for i := range c.eager {
 		if a := &c.args[i]; a.param != '_' && c.as(i, a.target) == nil {
 			return nil, c.err
+		} else if a.param == 'j' && a.kind != kindText && a.kind != kindJSON {
+			return c.refuse("of "+a.String(), "use CAST(… AS JSON)"), c.err
 		}
 	}
 	v := c.definition.eval(c)
@@ -188,12 +189,31 @@ func (c *Call) get(i int) Value {
 func (c *Call) as(i int, s shape) Value {
 	raw, a := c.get(i), &c.args[i]
 	if a.convertedTo != s.kind {
-		a.converted, a.convertedTo = c.check(convert(raw, a.shape, s)), s.kind
+		a.converted, a.convertedTo = c.convert(raw, a.shape, s), s.kind
 		if c.isStrict {
 			c.checkStrictly(a)
 		}
 	}
 	return a.converted
+}
+
+// convert adds the conversions that depend on the statement, or that only arguments have.
+func (c *Call) convert(v Value, from, to shape) Value {
+	if t, ok := v.(types.Timespan); ok && to.hasDate() {
+		v, from = c.ctx.QueryTime().UTC().Truncate(day).Add(t.AsTimeDuration()), datetimeShape
+	}
+	converted, err := convert(v, from, to)
+	switch {
+	case c.isStrict || v == nil || converted != nil:
+	case to.kind == kindInt && !from.isEnum: // it is out of range
+		if d, _ := toDecimal(v, from, true); d.IsNegative() {
+			return int64(math.MinInt64)
+		}
+		return int64(math.MaxInt64)
+	case err == nil:
+		warnOnce(c.ctx, mysql.ERTruncatedWrongValue, "Incorrect time value: write it as in '2026-01-31 23:59:59', or use FROM_UNIXTIME")
+	}
+	return c.check(converted, err)
 }
 
 // arg returns argument i, or the zero value if it is absent, is NULL or fails.
@@ -213,14 +233,16 @@ func (c *Call) duration(i int) time.Duration {
 	return arg[types.Timespan](c, i, timeShape).AsTimeDuration()
 }
 
-// smallInt is for parameters of which MySQL reads only 32 bits.
-func (c *Call) smallInt(i int) int64 {
-	n := c.int(i)
-	if n != int64(int32(n)) {
-		c.fail(outOfRange(kindInt))
+// wrappedInt is for parameters that MySQL reads in two's complement.
+func (c *Call) wrappedInt(i int) int64 {
+	if i < len(c.args) && c.args[i].kind == kindUint {
+		return int64(c.bits(i))
 	}
-	return n
+	return c.int(i)
 }
+
+// smallInt is for parameters of which MySQL reads only 32 bits.
+func (c *Call) smallInt(i int) int64 { return int64(int32(c.wrappedInt(i))) }
 
 func (c *Call) intOr(i int, absent int64) int64 {
 	if i >= len(c.args) {

@@ -20,7 +20,12 @@ func Cast(e sql.Expression, typeName string, length, scale int) (sql.Expression,
 	case "signed":
 		to, d.eval = intShape, func(c *Call) Value { return int64(c.bits(0)) }
 	case "unsigned":
-		to, d.eval = uintShape, func(c *Call) Value { return c.bits(0) }
+		to, d.eval = uintShape, func(c *Call) Value {
+			if c.args[0].kind == kindDecimal && c.decimal(0).IsPositive() {
+				return c.check(toBits(c.get(0), uintShape))
+			}
+			return c.bits(0)
+		}
 	case "double", "real":
 		to = floatShape
 	case "float":
@@ -37,16 +42,17 @@ func Cast(e sql.Expression, typeName string, length, scale int) (sql.Expression,
 			return decimal.Max(limit.Neg(), decimal.Min(limit, c.decimal(0).Round(int32(scale))))
 		}
 	case "char", "nchar":
-		if to = textShape; length >= 0 {
-			d.eval = func(c *Call) Value { return substring(arg[string](c, 0, textShape), 1, int64(length)) }
-		}
+		return InCharset(e, "utf8mb4", length)
 	case "binary":
-		if to = bytesShape; length >= 0 {
-			d.eval = func(c *Call) Value {
-				s := c.bytes(0)
-				return s[:min(length, len(s))] + c.repeat("\x00", int64(length-len(s)))
+		to, d.eval = bytesShape, func(c *Call) Value {
+			s := c.encoded(0)
+			if length < 0 {
+				return s
 			}
+			return s[:min(length, len(s))] + c.repeat("\x00", int64(length-len(s)))
 		}
+	case "year":
+		to, d.eval = uintShape, toYear
 	case "date":
 		return New("date", e)
 	case "datetime", "time":

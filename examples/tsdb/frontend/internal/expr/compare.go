@@ -60,6 +60,14 @@ func (s shape) sortKey(text string) string {
 	if s.collation.PadAttribute() == "PAD SPACE" {
 		text = strings.TrimRight(text, " ")
 	}
+	if s.expands() {
+		text = expandingPattern.ReplaceAllStringFunc(text, func(character string) string {
+			if strings.EqualFold(character, "æ") && s.collation != sql.Collation_utf8mb4_0900_ai_ci {
+				return character
+			}
+			return expansions[strings.ToLower(character)]
+		})
+	}
 	var key []byte
 	for _, w := range s.weights(text) {
 		key = binary.BigEndian.AppendUint32(key, uint32(w))
@@ -76,23 +84,36 @@ func (c *Call) comparedAs(i, j int) shape {
 	if a.isInteger() && !a.isConstant && b.kind == kindText && b.isConstant {
 		return decimalShape // an id in quotes keeps all its digits
 	}
+	if a.hasDate() && b.isNumber() && !b.isConstant || a.isNumber() && !a.isConstant && b.hasDate() {
+		return floatShape
+	}
 	return comparedAs(a.shape, b.shape)
 }
 
 // expandingPattern matches the characters that a Unicode collation counts as two, or as none.
-var expandingPattern = regexp.MustCompile(`[ßẞæÆœŒĳĲﬀ-ﬆ\p{Mn}]`)
+var expandingPattern = regexp.MustCompile(`[ßẞæÆœŒĳĲﬀ-ﬆ\x{300}-\x{362}]`)
 
-// operand is like as, but fails for a value that is not a time. The result would be arbitrary.
+var expansions = byName(map[string]string{
+	"ß": "ss", "æ": "ae", "œ": "oe", "ĳ": "ij", "ﬀ": "ff", "ﬁ": "fi", "ﬂ": "fl", "ﬃ": "ffi", "ﬄ": "ffl", "ﬅ, ﬆ": "st",
+})
+
+// expands reports whether the collation finds such characters equal to their expansions.
+func (s shape) expands() bool {
+	return s.collation == sql.Collation_utf8mb4_0900_ai_ci || strings.HasSuffix(s.collation.Name(), "_unicode_ci")
+}
+
+// operand is like as. A value that is not a time comes before all times. A constant of that kind
+// fails, unless it is in the year 0.
 func (c *Call) operand(i int, s shape) Value {
-	raw := c.get(i)
-	if s.hasDate() && raw == Value(int64(0)) {
-		return time.Time{}.Add(-day)
-	}
-	if s.kind == kindTime && raw != nil && c.hasDate(i) {
-		return c.fail(Refuse("comparing a TIME with a date", "use TIME on both sides"))
+	raw, a := c.get(i), &c.args[i]
+	if raw != nil && s.hasDate() && !a.isTemporal() && a.convertedTo != s.kind {
+		if m, date := dateFields(raw, a.shape); m != nil && date[0] == 0 || m == nil && !a.isConstant && a.isString() {
+			return time.Date(0, time.Month(date[1]), date[2], 0, 0, 0, 0, time.UTC)
+		}
 	}
 	v := c.as(i, s)
-	if text, ok := v.(string); ok && !s.isBytewise() && !strings.Contains(s.collation.Name(), "general") &&
+	if text, ok := v.(string); ok && !s.isBytewise() && !s.expands() && !strings.Contains(s.collation.Name(), "general") &&
+		s.collation.CharacterSet().MaxLength() > 1 &&
 		!strings.HasSuffix(s.collation.Name(), "_bin") && expandingPattern.MatchString(text) {
 		return c.fail(Refuse("comparing ligatures or combining marks in "+s.collation.Name(), "use COLLATE utf8mb4_general_ci"))
 	}
@@ -127,11 +148,19 @@ func comparison(orders ...int) definition {
 }
 
 func between(c *Call) Value {
-	low, lowKnown := c.compare(0, 1)
-	high, highKnown := c.compare(0, 2)
-	switch a, b := c.comparedAs(0, 1), c.comparedAs(0, 2); {
-	case lowKnown && highKnown && a.isString() != b.isString(), lowKnown && highKnown && a.isNumber() != b.isNumber():
-		return c.refuse("with bounds of different types", "use CAST")
+	var low, high int
+	lowKnown, highKnown := c.get(0) != nil && c.get(1) != nil, c.get(0) != nil && c.get(2) != nil
+	if a, b := c.comparedAs(0, 1), c.comparedAs(0, 2); lowKnown && highKnown && (a.isString() != b.isString() || a.isNumber() != b.isNumber()) {
+		s := floatShape // all three are compared in one type
+		if !a.isNumber() && !b.isNumber() {
+			s = comparedAs(a, b)
+		}
+		low, high = s.order(c.operand(0, s), c.operand(1, s)), s.order(c.operand(0, s), c.operand(2, s))
+	} else {
+		low, _ = c.compare(0, 1)
+		high, _ = c.compare(0, 2)
+	}
+	switch {
 	case low < 0 || high > 0:
 		return false
 	case lowKnown && highKnown:

@@ -83,8 +83,6 @@ func convert(v Value, from, to shape) (Value, error) {
 	switch {
 	case v == nil || to.kind == kindNull:
 		return v, nil
-	case from.isMixed && !to.isString():
-		return nil, Refuse("computing with a value that is either a time or a number", "give all its results one type")
 	case from.isEnum && to.isNumber():
 		return nil, Refuse("using an ENUM as a number", "compare it with text")
 	case to.isNumber():
@@ -95,7 +93,7 @@ func convert(v Value, from, to shape) (Value, error) {
 		}
 		text, err := toText(v, from)
 		if to.kind == kindText && !utf8.ValidString(text) {
-			return nil, Refuse("using bytes that are not UTF-8 as text", "use HEX")
+			return nil, errNotText
 		}
 		return text, err
 	case to.kind == kindJSON:
@@ -138,7 +136,7 @@ func toNumber(v Value, from shape, to kind) (Value, error) {
 		return nil, err
 	case to == kindFloat:
 		return toNumber(d.InexactFloat64(), from, to)
-	case to == kindDecimal && d.NumDigits()+int(d.Exponent()) <= maxPrecision:
+	case to == kindDecimal && (d.IsZero() || d.NumDigits()+int(d.Exponent()) <= maxPrecision):
 		return d, nil
 	case to == kindInt && d.BigInt().IsInt64():
 		return d.IntPart(), nil
@@ -193,7 +191,7 @@ func parseNumber(text string, whole bool) (decimal.Decimal, error) {
 	if whole {
 		prefix = integerPrefix
 	}
-	d, err := decimal.NewFromString(cmp.Or(prefix.FindString(strings.TrimLeft(text, " \t")), "0"))
+	d, err := decimal.NewFromString(cmp.Or(prefix.FindString(strings.TrimLeft(text, " \t\n\v\f\r")), "0"))
 	if err != nil || d.Exponent() > maxExponent || d.Exponent() < -maxExponent {
 		return decimal.Zero, outOfRange(kindFloat)
 	}

@@ -18,23 +18,69 @@ const (
 	maxTime = 839*time.Hour - time.Second
 )
 
-// These are the accepted forms of times. MySQL guesses a meaning for many more.
+// These are the forms of times. MySQL takes any punctuation as a separator, and ignores a rest.
 var (
-	datetimePattern = regexp.MustCompile(
-		`^(\d{4})[-/](\d\d?)[-/](\d\d?)(?:[ T](\d\d?)(?::(\d\d?)(?::(\d\d?)(?:\.(\d*))?(?:Z|([-+]\d\d:\d\d))?)?)?)?$`)
-	compactDatetimePattern = regexp.MustCompile(`^(\d{4})(\d\d)(\d\d)(?:(\d\d)(\d\d)(\d\d)(?:\.(\d*))?)?()$`)
-	timePattern            = regexp.MustCompile(`^(-?)(\d{1,3}):([0-5]?\d)(?::([0-5]?\d)(?:\.(\d*))?)?$`)
-	compactTimePattern     = regexp.MustCompile(`^(-?)(\d{1,7})(?:\.(\d*))?$`)
+	datetimePattern = regexp.MustCompile(strings.ReplaceAll(
+		`(?s)^(\d+)_+(\d+)_+(\d+)(?:(?:T|(?:\s|_)+)(\d+)(?:_+(\d+)(?:_+(\d+)(?:\.(\d*))?(?:Z|([-+]\d\d:\d\d))?)?)?)?(.*)`, "_", "[[:punct:]]"))
+	compactDatetimePattern = regexp.MustCompile(`^(\d{4})(\d\d)(\d\d)(?:T?(\d\d)(\d\d)(\d\d)(?:\.(\d*))?)?()()$`)
+	shortDatetimePattern   = regexp.MustCompile(`^(\d\d)(\d\d)(\d\d?)(?:T?(\d\d?)(?:(\d\d?)(?:(\d\d?)(?:\.(\d*))?)?)?)?()()$`)
+	timePattern            = regexp.MustCompile(`(?s)^(-?)(?:(\d+)\s+)?(\d+)(?::(\d+)(?::(\d+))?)?(?:\.(\d*))?(.*)`)
+	exponentPattern        = regexp.MustCompile(`^[eE][-+]?\d`)
+	ignoredOffsetPattern   = regexp.MustCompile(`^[-+]|^\s+[-+][0:]*[1-9]`)
 )
 
-// matchDatetime returns the whole text, six fields, the fraction and the zone, or nil.
+// matchDatetime returns the whole text, six fields, the fraction, the zone and the rest, or nil.
 func matchDatetime(text string) []string {
-	text = strings.TrimSpace(text)
-	if m := datetimePattern.FindStringSubmatch(text); m != nil {
-		return m
+	for _, pattern := range []*regexp.Regexp{datetimePattern, compactDatetimePattern, shortDatetimePattern} {
+		if m := pattern.FindStringSubmatch(strings.TrimSpace(text)); m != nil {
+			return m
+		}
 	}
-	return compactDatetimePattern.FindStringSubmatch(text)
+	return nil
 }
+
+// timeText returns the text that v has as a time. A number gets the leading zeros of a date.
+func timeText(v Value, from shape) string {
+	if document, ok := v.(types.JSONDocument); ok {
+		return fmt.Sprint(document.Val)
+	}
+	text, _ := toText(v, from)
+	if f, ok := v.(float64); ok {
+		text = strconv.FormatFloat(f, 'f', -1, 64)
+	}
+	switch whole, _, _ := strings.Cut(text, "."); {
+	case !from.isNumber() || len(whole) < 3 || whole[0] == '-':
+	case len(whole) <= 6:
+		return strings.Repeat("0", 6-len(whole)) + text
+	case len(whole) >= 9 && len(whole) <= 12:
+		return strings.Repeat("0", 12-len(whole)) + text
+	case len(whole) == 7 || len(whole) == 13:
+		return "0" + text
+	}
+	return text
+}
+
+// dateFields returns the match of v, and its year, month and day. Each of them may be zero.
+func dateFields(v Value, from shape) (m []string, date [3]int) {
+	text := timeText(v, from)
+	if whole, _, _ := strings.Cut(text, "."); from.isNumber() && whole == "0" {
+		text = "0000-00-00"
+	} else if from.isNumber() && len(whole) <= 8 {
+		text = whole
+	}
+	if m = matchDatetime(text); m == nil {
+		return nil, date
+	}
+	if date = [3]int{atoi(m[1]), atoi(m[2]), atoi(m[3])}; len(m[1]) == 2 && date != [3]int{} {
+		date[0] = fullYear(date[0])
+	}
+	if _, ok := makeDatetime(date[0], max(1, date[1]), max(1, date[2]), atoi(m[4]), atoi(m[5]), atoi(m[6])); !ok {
+		return nil, [3]int{}
+	}
+	return m, date
+}
+
+func fullYear(twoDigits int) int { return 1970 + (twoDigits+30)%100 }
 
 // ParseDatetime returns the time that a comparison with text uses.
 func ParseDatetime(text string) (time.Time, bool) {
@@ -43,7 +89,7 @@ func ParseDatetime(text string) (time.Time, bool) {
 	return t, ok
 }
 
-// toDatetime returns NULL for text that is certainly not a time, and an error if it is in doubt.
+// toDatetime returns NULL for a value that is not a time.
 func toDatetime(v Value, from shape) (Value, error) {
 	switch v.(type) {
 	case time.Time:
@@ -51,21 +97,17 @@ func toDatetime(v Value, from shape) (Value, error) {
 	case types.Timespan:
 		return nil, Refuse("using a TIME as a date", "use TIMESTAMP(date, time)")
 	}
-	text, err := toText(v, from)
-	if err != nil || from.isString() && !strings.ContainsAny(text, "0123456789") {
-		return nil, err
-	}
-	m := matchDatetime(text)
-	if m == nil || atoi(m[1])*atoi(m[2])*atoi(m[3]) == 0 {
-		return nil, notATime(text, from)
-	}
-	t, ok := makeDatetime(atoi(m[1]), atoi(m[2]), atoi(m[3]), atoi(m[4]), atoi(m[5]), atoi(m[6]))
-	if !ok {
+	m, date := dateFields(v, from)
+	if m == nil || date[1]*date[2] == 0 {
 		return nil, nil
 	}
+	t, _ := makeDatetime(date[0], date[1], date[2], atoi(m[4]), atoi(m[5]), atoi(m[6]))
 	offset, ok := parseOffset(cmp.Or(m[8], "+00:00"))
-	if !ok {
-		return nil, wrongTime(text)
+	if !ok || ignoredOffsetPattern.MatchString(m[9]) {
+		return nil, Refuse("this offset of a time zone", "write it as in '2026-01-31 23:59:59+02:00'")
+	}
+	if date[0] == 0 && date[1] <= 2 { // in MySQL, the year 0 has no leap day
+		return nil, Refuse("a date before March of the year 0", "use '0001-01-01'")
 	}
 	return validTime(t.Add(parseFraction(m[7]) - offset)), nil
 }
@@ -80,12 +122,12 @@ func notATime(v Value, from shape) error {
 // makeDatetime returns false if a field is out of range.
 func makeDatetime(year, month, dayOfMonth, hour, minute, second int) (time.Time, bool) {
 	t := time.Date(year, time.Month(month), dayOfMonth, hour, minute, second, 0, time.UTC)
-	return t, int(t.Month()) == month && t.Day() == dayOfMonth && minute < 60 && second < 60
+	return t, int(t.Month()) == month && t.Day() == dayOfMonth && year <= 9999 && hour < 24 && minute < 60 && second < 60
 }
 
 // validTime returns t, or NULL if it is outside the range of DATETIME.
 func validTime(t time.Time) Value {
-	if t.Year() < 1 || t.Year() > 9999 {
+	if t.Year() < 0 || t.Year() > 9999 {
 		return nil
 	}
 	return t
@@ -98,30 +140,42 @@ func toTime(v Value, from shape) (Value, error) {
 	case time.Time:
 		return timespan(x.Sub(x.Truncate(day))), nil
 	}
-	text, err := toText(v, from)
-	if err != nil {
-		return nil, err
-	}
-	if m := matchDatetime(text); m != nil && m[4] != "" {
-		t, err := toDatetime(v, from)
+	text := strings.TrimSpace(timeText(v, from))
+	if isDatetime(text, from) {
+		m, _ := dateFields(v, from)
+		if m == nil {
+			return nil, nil
+		}
+		t, err := toDatetime(fmt.Sprintf("2000-01-01 %s:0%s:0%s.%s%s", m[4], m[5], m[6], m[7], m[8]), textShape)
 		if t == nil {
 			return nil, err
 		}
 		return toTime(t, datetimeShape)
 	}
-	if m := compactTimePattern.FindStringSubmatch(text); m != nil {
-		n := atoi(m[2])
-		text = fmt.Sprintf("%s%d:%d:%d.%s", m[1], n/10000, n/100%100, n%100, m[3])
-	}
 	m := timePattern.FindStringSubmatch(text)
-	if m == nil {
-		return nil, notATime(v, from)
+	if m == nil || exponentPattern.MatchString(m[7]) || max(atoi(m[2]), atoi(m[3])) > math.MaxUint32 {
+		return nil, nil
 	}
-	d := time.Duration(atoi(m[2])*3600+atoi(m[3])*60+atoi(m[4]))*time.Second + parseFraction(m[5])
+	hours, minutes, seconds := 24*atoi(m[2])+atoi(m[3]), atoi(m[4]), atoi(m[5])
+	if m[2]+m[4] == "" {
+		hours, minutes, seconds = hours/10000, hours/100%100, hours%100
+	}
+	if minutes > 59 || seconds > 59 || from.isNumber() && hours > 838 {
+		return nil, nil
+	}
+	d := time.Duration(min(hours, 839)*3600+minutes*60+seconds)*time.Second + parseFraction(m[6])
 	if m[1] == "-" {
 		d = -d
 	}
 	return timespan(d), nil
+}
+
+// isDatetime reports whether a function of a TIME finds a date in text. A date alone is read as a
+// number of minutes and seconds.
+func isDatetime(text string, from shape) bool {
+	m := matchDatetime(text)
+	return len(text) >= 12 && m != nil && m[4] != "" && (strings.ContainsAny(text, " T") || len(integerPrefix.FindString(text)) >= 12) &&
+		(!from.isNumber() || !strings.HasPrefix(text, "00"))
 }
 
 // timespan clamps d to the range of TIME.

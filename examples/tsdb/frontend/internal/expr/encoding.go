@@ -2,10 +2,14 @@ package expr
 
 import (
 	"bytes"
+	"crypto/sha256"
+	"crypto/sha512"
 	"encoding/base64"
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
+	"hash"
+	"io"
 	"math"
 	"math/big"
 	"math/bits"
@@ -30,7 +34,7 @@ func unhex(c *Call) Value {
 
 func toBase64(c *Call) Value {
 	const lineLength = 76
-	text := base64.StdEncoding.AppendEncode(nil, []byte(c.bytes(0)))
+	text := base64.StdEncoding.AppendEncode(nil, []byte(c.encoded(0)))
 	return bytes.Join(slices.Collect(slices.Chunk(text, lineLength)), []byte("\n"))
 }
 
@@ -44,7 +48,7 @@ func ordinal(c *Call) Value {
 	if c.args[0].kind == kindBytes {
 		size = min(size, 1)
 	}
-	return new(big.Int).SetBytes([]byte(c.bytes(0)[:size])).Int64()
+	return new(big.Int).SetBytes([]byte(c.args[0].encode(c.bytes(0)[:size]))).Int64()
 }
 
 var leadingZeros = regexp.MustCompile(`\b0{1,2}(\d)`)
@@ -58,12 +62,26 @@ func (c *Call) address() []byte {
 	return a.AsSlice()
 }
 
+// addressToNumber also reads short forms: 127.1 is 127.0.0.1.
 func addressToNumber(c *Call) Value {
-	switch a, text := c.address(), c.bytes(0); {
-	case len(a) == 4:
-		return binary.BigEndian.Uint32(a)
-	case strings.Count(text, ".") < 3 && text != "" && strings.Trim(text, ".0123456789") == "":
-		return c.refuse("of a short address", "write all four numbers")
+	parts := strings.SplitN(c.bytes(0), ".", 4)
+	var address uint64
+	for i, part := range parts {
+		n, err := strconv.ParseUint("0"+part, 10, 8)
+		if err != nil || parts[len(parts)-1] == "" {
+			return nil
+		}
+		if i < len(parts)-1 {
+			n <<= 24 - 8*i
+		}
+		address |= n
+	}
+	return address
+}
+
+func addressToBytes(c *Call) Value {
+	if a := c.address(); a != nil {
+		return a
 	}
 	return nil
 }
@@ -83,34 +101,34 @@ func bytesToAddress(c *Call) Value {
 }
 
 func hexadecimal(c *Call) Value {
-	switch k := c.args[0].kind; {
-	case k == kindFloat && c.float(0) != math.Trunc(c.float(0)):
-		return c.refuse("of a fraction", "use ROUND")
-	case k.isNumber():
+	if c.args[0].isNumber() {
 		return fmt.Sprintf("%X", c.bits(0))
 	}
-	return fmt.Sprintf("%X", c.bytes(0))
+	return fmt.Sprintf("%X", c.encoded(0))
 }
 
-// changeBase reads the digits at the start of argument 0.
+// changeBase reads the digits at the start of argument 0. A negative base means a signed number.
 func (c *Call) changeBase(from, to int64) Value {
-	text, negative := strings.CutPrefix(strings.ToLower(strings.TrimLeft(c.bytes(0), " ")), "-")
-	switch {
-	case from < 0 || to < 0 || c.args[0].isHex:
-		return c.refuse("with a negative base or a hexadecimal literal", "use a positive base, and digits in quotes")
-	case min(from, to) < 2 || max(from, to) > 36 || c.bytes(0) == "":
+	fromBase, toBase := int(max(from, -from)), int(max(to, -to))
+	if min(fromBase, toBase) < 2 || max(fromBase, toBase) > 36 || c.bytes(0) == "" {
 		return nil
 	}
+	text, negative := strings.CutPrefix(strings.ToLower(strings.TrimSpace(c.bytes(0))), "-")
 	text = strings.TrimPrefix(text, "+")
-	rest := strings.TrimLeft(text, "0123456789abcdefghijklmnopqrstuvwxyz"[:from])
-	n, err := strconv.ParseUint("0"+strings.TrimSuffix(text, rest), int(from), 64)
-	if err != nil {
-		return c.fail(outOfRange(kindUint))
+	rest := strings.TrimLeft(text, "0123456789abcdefghijklmnopqrstuvwxyz"[:fromBase])
+	n, overflow := strconv.ParseUint("0"+strings.TrimSuffix(text, rest), fromBase, 64)
+	if from < 0 {
+		n, overflow = min(n, math.MaxInt64+uint64(truth(negative))), nil
 	}
-	if negative {
+	if c.args[0].isHex {
+		n = c.bits(0)
+	} else if negative && overflow == nil {
 		n = -n
 	}
-	return strings.ToUpper(strconv.FormatUint(n, int(to)))
+	if to < 0 {
+		return strings.ToUpper(strconv.FormatInt(int64(n), toBase))
+	}
+	return strings.ToUpper(strconv.FormatUint(n, toBase))
 }
 
 func characters(c *Call) Value {
@@ -122,4 +140,15 @@ func characters(c *Call) Value {
 		}
 	}
 	return raw
+}
+
+var sha2Hashes = map[int64]func() hash.Hash{0: sha256.New, 224: sha256.New224, 256: sha256.New, 384: sha512.New384, 512: sha512.New}
+
+func (c *Call) digest(newHash func() hash.Hash) Value {
+	if newHash == nil {
+		return nil
+	}
+	h := newHash()
+	_, err := io.WriteString(h, c.encoded(0))
+	return c.check(hex.EncodeToString(h.Sum(nil)), err)
 }

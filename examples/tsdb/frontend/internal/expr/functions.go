@@ -2,10 +2,11 @@ package expr
 
 import (
 	"cmp"
+	"crypto/md5"
+	"crypto/sha1"
 	"encoding/json"
 	"hash/crc32"
 	"math"
-	"math/bits"
 	"strings"
 	"time"
 
@@ -87,6 +88,7 @@ var functions = byName(map[string]definition{
 	"asin":          ofFloat(math.Asin),
 	"acos":          ofFloat(math.Acos),
 	"atan, atan2":   {"f?f", aFloat, arcTangent},
+	"rand":          {"_", aFloat, random},
 	"pi":            {"", aFloat, builtin},
 
 	"sin, cos, tan, cot, degrees, radians": {"f", aFloat, builtin},
@@ -98,14 +100,14 @@ var functions = byName(map[string]definition{
 	"<<":        bitwise(func(a, b uint64) uint64 { return a << b }),
 	">>":        bitwise(func(a, b uint64) uint64 { return a >> b }),
 	"unary ~":   {"v", bitResult, func(c *Call) Value { return ^c.bits(0) }},
-	"bit_count": {"v", func(c *Call) shape { bitResult(c); return intShape }, func(c *Call) Value { return bits.OnesCount64(c.bits(0)) }},
+	"bit_count": {"v", anInt, bitCount},
 
 	// Text
-	"length, octet_length":          {"b", anInt, func(c *Call) Value { return len(c.bytes(0)) }},
+	"length, octet_length":          {"b", anInt, func(c *Call) Value { return len(c.encoded(0)) }},
 	"char_length, character_length": {"s", anInt, func(c *Call) Value { return characterCount(c.text(0)) }},
 	"substring, substr, mid":        {"si?i", sameText, func(c *Call) Value { return substring(c.text(0), c.int(1), c.intOr(2, math.MaxInt64)) }},
 
-	"bit_length":      {"b", anInt, func(c *Call) Value { return 8 * len(c.bytes(0)) }},
+	"bit_length":      {"b", anInt, func(c *Call) Value { return 8 * len(c.encoded(0)) }},
 	"left":            {"si", sameText, func(c *Call) Value { return substring(c.text(0), 1, c.int(1)) }},
 	"right":           {"si", sameText, right},
 	"substring_index": {"ssi", firstText, substringIndex},
@@ -123,6 +125,7 @@ var functions = byName(map[string]definition{
 	"upper, ucase":    changingCase(strings.ToUpper),
 	"replace":         {"sss", firstText, replace},
 	"reverse":         {"s", sameText, builtin},
+	"soundex":         {"s", sameText, soundex},
 	"quote":           {"_", aText, quote},
 	"format":          {"ni?_", aText, formatNumber},
 
@@ -138,27 +141,28 @@ var functions = byName(map[string]definition{
 	"regexp_replace": regular("sss?iib", 5, sameText, regexpReplace),
 
 	// Encodings
-	"ascii":          {"b", anInt, func(c *Call) Value { return (c.bytes(0) + "\x00")[0] }},
-	"ord":            {"b", anInt, ordinal},
-	"char":           {"_*", aBlob, characters},
-	"hex":            {"v", aText, hexadecimal},
-	"unhex":          {"b", aBlob, unhex},
-	"bin":            {"b", aText, func(c *Call) Value { return c.changeBase(10, 2) }},
-	"conv":           {"bii", aText, func(c *Call) Value { return c.changeBase(c.int(1), c.int(2)) }},
-	"crc32":          {"b", returns(uintShape), func(c *Call) Value { return crc32.ChecksumIEEE([]byte(c.bytes(0))) }},
-	"md5, sha, sha1": {"u", aText, builtin},
-	"sha2":           {"ui", aText, builtin},
-	"to_base64":      {"b", aText, toBase64},
-	"from_base64":    {"b", aBlob, fromBase64},
-	"inet_aton":      {"b", returns(uintShape), addressToNumber},
-	"inet_ntoa":      {"i", aText, numberToAddress},
-	"inet6_aton":     {"u", aBlob, builtin},
-	"inet6_ntoa":     {"b", aText, bytesToAddress},
-	"uuid_to_bin":    {"u?i", aBlob, builtin},
-	"bin_to_uuid":    {"b?i", aText, builtin},
-	"is_ipv4":        {"b", anInt, func(c *Call) Value { return len(c.address()) == 4 }},
-	"is_ipv6":        {"b", anInt, func(c *Call) Value { return len(c.address()) == 16 }},
-	"is_uuid":        {"u", anInt, builtin},
+	"ascii":       {"b", anInt, func(c *Call) Value { return (c.encoded(0) + "\x00")[0] }},
+	"ord":         {"b", anInt, ordinal},
+	"char":        {"_*", aBlob, characters},
+	"hex":         {"v", aText, hexadecimal},
+	"unhex":       {"b", aBlob, unhex},
+	"bin":         {"b", aText, func(c *Call) Value { return c.changeBase(10, 2) }},
+	"conv":        {"bii", aText, func(c *Call) Value { return c.changeBase(c.smallInt(1), c.smallInt(2)) }},
+	"crc32":       {"b", returns(uintShape), func(c *Call) Value { return crc32.ChecksumIEEE([]byte(c.encoded(0))) }},
+	"md5":         {"b", aText, func(c *Call) Value { return c.digest(md5.New) }},
+	"sha, sha1":   {"b", aText, func(c *Call) Value { return c.digest(sha1.New) }},
+	"sha2":        {"bi", aText, func(c *Call) Value { return c.digest(sha2Hashes[c.smallInt(1)]) }},
+	"to_base64":   {"b", aText, toBase64},
+	"from_base64": {"b", aBlob, fromBase64},
+	"inet_aton":   {"b", returns(uintShape), addressToNumber},
+	"inet_ntoa":   {"i", aText, numberToAddress},
+	"inet6_aton":  {"b", aBlob, addressToBytes},
+	"inet6_ntoa":  {"b", aText, bytesToAddress},
+	"uuid_to_bin": {"u?i", aBlob, builtin},
+	"bin_to_uuid": {"b?i", aText, builtin},
+	"is_ipv4":     {"b", anInt, func(c *Call) Value { return len(c.address()) == 4 }},
+	"is_ipv6":     {"b", anInt, func(c *Call) Value { return len(c.address()) == 16 }},
+	"is_uuid":     {"s", anInt, builtin},
 
 	// SQL may read no file of the server. MySQL returns NULL for such a file.
 	"load_file": {"b", aBlob, func(*Call) Value { return nil }},
@@ -166,16 +170,18 @@ var functions = byName(map[string]definition{
 	// Times
 	"now, current_timestamp, localtime, localtimestamp, utc_timestamp": current("?_", kindDatetime),
 
-	"curdate, current_date, utc_date":   current("", kindDate),
-	"curtime, current_time, utc_time":   current("?_", kindTime),
-	"year, quarter, month, day":         {"d", anInt, absolutePart},
-	"hour, minute, second, microsecond": {"t", anInt, absolutePart},
+	"curdate, current_date, utc_date": current("", kindDate),
+	"curtime, current_time, utc_time": current("?_", kindTime),
+
+	"year, quarter, month, day, dayofmonth, hour, minute, second, microsecond": {"v", anInt, absolutePart},
 
 	"date":           {"d", aDate, toResult},
 	"time":           {"t", withTimeScale(kindTime, 1), toResult},
 	"timestamp":      {"d?t", withTimeScale(kindDatetime, 2), timestamp},
 	"extract":        {"v_", anInt, extract},
-	"dayofmonth":     ofDate(intShape, time.Time.Day),
+	"addtime":        addingTime(1),
+	"subtime":        addingTime(-1),
+	"makedate":       {"ii", aDate, makeDate},
 	"dayofyear":      ofDate(intShape, time.Time.YearDay),
 	"dayofweek":      ofDate(intShape, func(t time.Time) int { return int(t.Weekday()) + 1 }),
 	"weekday":        ofDate(intShape, func(t time.Time) int { return int(t.Weekday()+6) % 7 }),
@@ -188,9 +194,9 @@ var functions = byName(map[string]definition{
 	"week":           {"d?_", anInt, func(c *Call) Value { return weekNumber(c.datetime(0), c.int(1)) }},
 	"yearweek":       {"d?_", anInt, func(c *Call) Value { return yearWeek(c.datetime(0), c.int(1)) }},
 	"unix_timestamp": {"?v", withTimeScale(kindDecimal, 1), unixTimestamp},
-	"from_unixtime":  {"x", fromSeconds(kindDatetime), fromUnixTime},
+	"from_unixtime":  {"v", fromSeconds(kindDatetime), fromUnixTime},
 	"time_to_sec":    {"t", anInt, func(c *Call) Value { return int64(c.duration(0) / time.Second) }},
-	"sec_to_time":    {"x", fromSeconds(kindTime), secondsToTime},
+	"sec_to_time":    {"v", fromSeconds(kindTime), secondsToTime},
 	"date_add":       shifting(1),
 	"date_sub":       shifting(-1),
 	"datediff":       {"dd", anInt, func(c *Call) Value { return dayNumber(c.datetime(0)) - dayNumber(c.datetime(1)) }},
@@ -199,7 +205,7 @@ var functions = byName(map[string]definition{
 	"convert_tz":     {"dbb", withTimeScale(kindDatetime, 1), convertZone},
 	"date_format":    {"du", aText, func(c *Call) Value { return formatTime(c.datetime(0), c.datetime(0).Hour(), c.bytes(1)) }},
 	"time_format":    {"tu", aText, timeFormat},
-	"get_format":     {"uu", aText, builtin},
+	"get_format":     {"ss", aText, builtin},
 	"str_to_date":    {"bb", parseResult, textToTime},
 
 	// JSON

@@ -43,9 +43,7 @@ func shiftResult(c *Call) shape {
 		c.refuse("with a compound unit", "add one INTERVAL for each part")
 	case !s.isTemporal():
 		return textShape
-	case s.kind == kindTime && u.isWholeDays():
-		c.refuse("of a TIME and days", "use HOUR")
-	case s.kind == kindDate && !u.isWholeDays():
+	case s.kind == kindTime && u.isWholeDays(), s.kind == kindDate && !u.isWholeDays():
 		s.kind = kindDatetime
 	}
 	switch u.name {
@@ -60,7 +58,7 @@ func shiftResult(c *Call) shape {
 // interval returns argument 1. It clamps it far beyond all times.
 func (c *Call) interval(u unit) (months, microseconds int64) {
 	limit := 1e18 / (u.microseconds + u.months*2e12)
-	n := max(-limit, min(c.int(1), limit))
+	n := max(-limit, min(c.wrappedInt(1), limit))
 	if u.name == "second" {
 		return 0, c.microseconds(1)
 	}
@@ -86,7 +84,10 @@ func shifting(sign int64) definition {
 		if t = time.UnixMicro(addMonths(t, int(sign*months)).UnixMicro() + sign*microseconds).UTC(); t.Year() == 0 {
 			return c.fail(outOfRange(kindDatetime))
 		}
-		if c.result.kind == kindText && u.isWholeDays() && matchDatetime(c.bytes(0))[4] == "" {
+		if c.result.kind != kindText || !u.isWholeDays() {
+			return validTime(t)
+		}
+		if m, _ := dateFields(c.get(0), c.args[0].shape); m[4] == "" {
 			return c.check(convert(validTime(t), dateShape, textShape))
 		}
 		return validTime(t)
@@ -115,47 +116,64 @@ func timestampDifference(c *Call) Value {
 func extract(c *Call) Value {
 	var n int64
 	parts := c.units()
-	if parts[0].isWholeDays() && c.as(0, datetimeShape) == nil {
-		return nil
+	if len(parts) > 1 && parts[0].name == "day" && !c.hasDate(0) {
+		parts = parts[1:]
 	}
 	for _, u := range parts {
-		if !u.isWholeDays() && c.as(0, timeShape) == nil {
+		part, ok := c.part(u.name)
+		if !ok {
 			return nil
 		}
 		factor := int64(100)
 		if u.microseconds == 1 {
 			factor = 1e6
 		}
-		n = n*factor + c.part(u.name)
+		n = n*factor + part
 	}
 	return n
 }
 
-// part returns one field of the time in argument 0.
-func (c *Call) part(name string) int64 {
-	switch name {
-	case "year":
-		return int64(c.datetime(0).Year())
-	case "quarter":
-		return int64(c.datetime(0).Month()+2) / 3
-	case "month":
-		return int64(c.datetime(0).Month())
-	case "week":
-		return int64(weekNumber(c.datetime(0), 0))
-	case "day":
-		return int64(c.datetime(0).Day())
-	case "hour":
-		return int64(c.duration(0) / time.Hour)
-	case "minute":
-		return int64(c.duration(0) / time.Minute % 60)
-	case "second":
-		return int64(c.duration(0) / time.Second % 60)
+// date returns the year, the month and the day of argument 0. Each of them may be zero.
+func (c *Call) date() (date [3]int, ok bool) {
+	if a := c.args[0].shape; !a.isTemporal() {
+		if m, date := dateFields(c.get(0), a); m != nil && slices.Contains(date[:], 0) {
+			return date, a.isNumber() || date != [3]int{}
+		}
 	}
-	return c.duration(0).Microseconds() % 1e6
+	t, ok := c.as(0, datetimeShape).(time.Time)
+	return [3]int{t.Year(), int(t.Month()), t.Day()}, ok
+}
+
+// part returns one field of the time in argument 0, or false if that is not a time.
+func (c *Call) part(name string) (int64, bool) {
+	switch name {
+	case "year", "month", "day":
+		date, ok := c.date()
+		return int64(date[strings.IndexByte("ymd", name[0])]), ok
+	case "dayofmonth":
+		return c.part("day")
+	case "quarter":
+		month, ok := c.part("month")
+		return (month + 2) / 3, ok
+	case "week":
+		return int64(weekNumber(c.datetime(0), 0)), c.as(0, datetimeShape) != nil
+	}
+	d, ok := c.duration(0), c.as(0, timeShape) != nil
+	switch name {
+	case "hour":
+		return int64(d / time.Hour), ok
+	case "minute":
+		return int64(d / time.Minute % 60), ok
+	case "second":
+		return int64(d / time.Second % 60), ok
+	}
+	return d.Microseconds() % 1e6, ok
 }
 
 // absolutePart is the function that is named after a field of a time.
 func absolutePart(c *Call) Value {
-	n := c.part(c.name)
-	return max(n, -n)
+	if n, ok := c.part(c.name); ok {
+		return max(n, -n)
+	}
+	return nil
 }

@@ -3,6 +3,7 @@ package expr
 import (
 	"cmp"
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -25,7 +26,7 @@ func toJSON(v Value, from shape) (Value, error) {
 	case from.isCondition:
 		return asDocument(v != Value(int64(0))), nil
 	case from.kind == kindBytes:
-		return nil, Refuse("a binary string in JSON", "use HEX")
+		return asDocument("base64:type15:" + base64.StdEncoding.EncodeToString([]byte(v.(string)))), nil
 	case from.isNumber():
 		return asDocument(v), nil
 	case from.isTemporal():

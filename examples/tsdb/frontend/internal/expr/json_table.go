@@ -1,7 +1,6 @@
 package expr
 
 import (
-	"regexp"
 	"slices"
 
 	"github.com/dolthub/go-mysql-server/sql"
@@ -72,22 +71,17 @@ func nestedRows(ctx *sql.Context, t *plan.JSONTable, document Value, clause plan
 	return rows, nil
 }
 
-// wildcardPattern matches the paths for which JSON_EXTRACT returns an array of matches.
-var wildcardPattern = regexp.MustCompile(`^("(\\.|[^"\\])*"|[^"])*(\*|\sto\s)`)
-
-func matchesOf(ctx *sql.Context, document Value, path string) (types.JsonArray, error) {
-	e, err := New("json_extract", expression.NewLiteral(document, types.JSON), expression.NewLiteral(path, types.LongText))
-	if err != nil {
-		return nil, err
+func matchesOf(ctx *sql.Context, document Value, path string) (matches types.JsonArray, err error) {
+	e, err := newCall("json_table", definition{"ju", aJSON, func(c *Call) Value {
+		for _, n := range c.find(c.document(0), c.path(1)) {
+			matches = append(matches, n.value)
+		}
+		return nil
+	}}, expression.NewLiteral(document, types.JSON), expression.NewLiteral(path, types.LongText))
+	if err == nil {
+		_, err = e.Eval(ctx, nil)
 	}
-	found, err := e.Eval(ctx, nil)
-	if found == nil {
-		return nil, err
-	}
-	if wildcardPattern.MatchString(path) {
-		return found.(types.JSONDocument).Val.(types.JsonArray), nil
-	}
-	return types.JsonArray{found.(types.JSONDocument).Val}, nil
+	return matches, err
 }
 
 func cellOf(ctx *sql.Context, document Value, c plan.JSONTableCol, ordinal int) (Value, error) {
@@ -119,7 +113,7 @@ func cellOf(ctx *sql.Context, document Value, c plan.JSONTableCol, ordinal int) 
 func defaultCell(ctx *sql.Context, e sql.Expression, t sql.Type) (Value, error) {
 	if parsed, err := Cast(e, "json", -1, 0); err == nil {
 		if document, err := parsed.Eval(ctx, nil); err == nil && document != nil {
-			return asCell(ctx, document.(types.JSONDocument).Val, t)
+			return asCell(ctx, document.(exactJSON).Val, t)
 		}
 	}
 	return stored(ctx, e, t)
@@ -128,7 +122,7 @@ func defaultCell(ctx *sql.Context, e sql.Expression, t sql.Type) (Value, error) 
 // asCell converts a member of a document to the type of its column.
 func asCell(ctx *sql.Context, member Value, t sql.Type) (Value, error) {
 	if types.IsJSON(t) {
-		return asDocument(member), nil
+		return toEngine(asDocument(member), jsonShape), nil
 	}
 	switch v := member.(type) {
 	case nil:

@@ -8,10 +8,7 @@ import (
 // locate returns the position of one argument in another, from the position start on, or 0.
 func (c *Call) locate(part, whole int, start int64) int64 {
 	if c.texts.kind == kindBytes && c.args[whole].kind != kindBytes {
-		c.refuse("of a binary string in text", "use CAST")
-	}
-	if start > 1 && c.text(part) == "" {
-		c.refuse("of the empty string from a position", "use CHAR_LENGTH")
+		c.texts = stringOf(textShape, c.args[whole].shape)
 	}
 	needle, haystack := c.texts.weights(c.text(part)), c.texts.weights(c.text(whole))
 	for i := start; i >= 1 && i <= int64(len(haystack)-len(needle)+1); i++ {

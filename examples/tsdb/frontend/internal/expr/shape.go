@@ -59,8 +59,6 @@ type shape struct {
 	isSmall bool
 	// isCondition marks an integer that becomes true or false in JSON.
 	isCondition bool
-	// isMixed marks text that is a time in some rows and a number in others.
-	isMixed bool
 	// isEnum marks text that would count as its position in arithmetic.
 	isEnum bool
 	// isGeometry marks bytes that the engine holds as a spatial value.
@@ -220,8 +218,6 @@ func unify(a, b shape) shape {
 		return floatShape
 	case a.isNumber() && b.isNumber(), a.kind == kindTime && b.kind == kindTime:
 		return shape{kind: max(a.kind, b.kind), scale: max(a.scale, b.scale)}
-	case a.isTemporal() && b.isNumber(), a.isNumber() && b.isTemporal(), a.isMixed, b.isMixed:
-		return shape{kind: kindText, isMixed: true}
 	case a.isTemporal() && b.isTemporal():
 		return shape{kind: kindDatetime, scale: max(a.scale, b.scale)}
 	}
@@ -235,7 +231,7 @@ func comparedAs(a, b shape) shape {
 		return jsonShape
 	case a.hasDate() || b.hasDate():
 		return datetimeShape
-	case a.kind == kindTime || b.kind == kindTime:
+	case (a.kind == kindTime || b.kind == kindTime) && !a.isNumber() && !b.isNumber():
 		return timeShape
 	case a.isNumber() || b.isNumber():
 		return unify(a.numeric(), b.numeric())

@@ -7,6 +7,7 @@ import (
 
 	"github.com/dolthub/go-mysql-server/sql"
 	"github.com/dolthub/go-mysql-server/sql/expression"
+	"github.com/dolthub/go-mysql-server/sql/types"
 	"github.com/dolthub/vitess/go/mysql"
 	"github.com/dolthub/vitess/go/sqltypes"
 	querypb "github.com/dolthub/vitess/go/vt/proto/query"
@@ -52,7 +53,7 @@ func ForStorage(e sql.Expression, t sql.Type) (sql.Expression, error) {
 // type reads the others, among them the nanoseconds of a dump.
 func needsParsing(text string, to shape) bool {
 	m := matchDatetime(text)
-	return m != nil && (m[8] != "" || to.kind == kindDate && len(m[7]) <= maxTimeScale)
+	return m != nil && m[9] == "" && (m[8] != "" || to.kind == kindDate && len(m[7]) <= maxTimeScale)
 }
 
 // SetStrict makes c fail for text that is not a number or not a time, as in an INSERT of MySQL.
@@ -61,8 +62,15 @@ func (c *Call) SetStrict() { c.isStrict = true }
 // checkStrictly fails the call if the conversion of a has dropped something.
 func (c *Call) checkStrictly(a *argument) {
 	text, isText := a.raw.(string)
+	if document, ok := a.raw.(types.JSONDocument); ok && jsonRanks[jsonTypeOf(document.Val)] != 0 && jsonTypeOf(document.Val) != "BOOLEAN" {
+		text, isText = fmt.Sprint(document.Val), true
+	}
 	number := strings.TrimSpace(text)
 	isPartial := isText && !a.isHex && a.convertedTo.isNumber() && (number == "" || floatPrefix.FindString(number) != number)
+	if isText && a.convertedTo.isTemporal() {
+		m := matchDatetime(text)
+		isPartial = m != nil && m[9] != "" && m[9] != " +0000 UTC"
+	}
 	if isPartial || a.raw != nil && a.converted == nil {
 		c.fail(incorrectValue(a.convertedTo, a.raw))
 	}

@@ -1,8 +1,10 @@
 package expr
 
 import (
+	"cmp"
 	"math"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 
 	"github.com/shopspring/decimal"
@@ -17,7 +19,12 @@ func sameText(c *Call) shape { return c.texts }
 // firstText is sameText for functions whose first argument decides between text and bytes.
 func firstText(c *Call) shape {
 	if c.texts.kind == kindBytes && c.args[0].kind != kindBytes {
-		c.refuse("of text and a binary string", "use CAST")
+		c.texts = stringOf(textShape, c.args[0].shape)
+		for i := range c.args {
+			if c.args[i].param == 's' {
+				c.args[i].target = textShape
+			}
+		}
 	}
 	return c.texts
 }
@@ -117,7 +124,7 @@ func padding(join func(s, pad string) string) definition {
 		case missing <= 0:
 			return substring(s, 1, length)
 		case pad == "":
-			return c.refuse("with empty padding", "use LEFT")
+			return ""
 		default:
 			return join(s, substring(c.repeat(pad, (missing-1)/characterCount(pad)+1), 1, missing))
 		}
@@ -154,9 +161,22 @@ func quote(c *Call) Value {
 	return "'" + quoteEscaper.Replace(arg[string](c, 0, textShape)) + "'"
 }
 
+// separators has the decimal point and the thousands separator of MySQL's locales, unless they are
+// the same as in en_US.
+var separators = byName(map[string]string{
+	"be_by, da_dk, de_be, de_de, de_lu, es_ar, es_bo, es_cl, es_co, es_ec, es_es, es_py, es_uy, es_ve, fo_fo, hu_hu, id_id, is_is, " +
+		"lt_lt, mn_mn, nb_no, no_no, ro_ro, ru_ua, sq_al, tr_tr, uk_ua, vi_vn": ",.",
+	"ca_es, de_at, el_gr, eu_es, fr_be, fr_ca, fr_ch, fr_fr, fr_lu, gl_es, hr_hr, it_it, nl_be, nl_nl, pl_pl, pt_br, pt_pt, sl_si": ",",
+
+	"bg_bg, cs_cz, es_cr, et_ee, fi_fi, lv_lv, mk_mk, ru_ru, sk_sk, sv_fi, sv_se": ", ",
+
+	"ar_sa, sr_rs, sr_yu": ".", "de_ch": ".'", "it_ch, rm_ch": ",'",
+})
+
 func formatNumber(c *Call) Value {
-	if len(c.args) > 2 && !strings.EqualFold(c.bytes(2), "en_US") {
-		return c.refuse("with a locale", "use REPLACE to change the separators")
+	locale, groupSize := strings.ToLower(c.bytes(2)), 3
+	if locale == "en_in" || locale == "ta_in" || locale == "te_in" {
+		groupSize = 2
 	}
 	digits, number := max(0, min(c.smallInt(1), maxScale)), c.decimal(0)
 	sign := ""
@@ -169,8 +189,33 @@ func formatNumber(c *Call) Value {
 		sign = "-"
 	}
 	text := number.Abs().StringFixed(int32(digits))
-	for i := strings.Index(text+".", ".") - 3; i > 0; i -= 3 {
+	for i := strings.Index(text+".", ".") - 3; i > 0; i -= groupSize {
 		text = text[:i] + "," + text[i:]
 	}
-	return sign + text
+	marks := cmp.Or(separators[locale], ".,")
+	return sign + strings.NewReplacer(".", marks[:1], ",", marks[1:]).Replace(text)
+}
+
+func soundex(c *Call) Value {
+	const codes = "01230120022455012623010202" // of A to Z
+	var result []rune
+	var last rune
+	for _, r := range c.text(0) {
+		code := '0'
+		if r < utf8.RuneSelf && unicode.IsLetter(r) {
+			r = unicode.ToUpper(r)
+			code = rune(codes[r-'A'])
+		} else if r < 'À' || c.texts.kind == kindBytes {
+			continue
+		}
+		if result == nil {
+			result, last = []rune{r}, code
+		} else if code != '0' && code != last {
+			result, last = append(result, code), code
+		}
+	}
+	if result == nil {
+		return ""
+	}
+	return string(result) + strings.Repeat("0", max(0, 4-len(result)))
 }

@@ -1,6 +1,7 @@
 package expr
 
 import (
+	"math"
 	"strings"
 	"time"
 
@@ -22,7 +23,7 @@ func (c *Call) temporalShape(i int) shape {
 	switch m := matchDatetime(text); {
 	case a.isTemporal():
 		return a.shape
-	case m != nil && m[4] == "":
+	case m != nil && m[4] == "" && !strings.Contains(text, ":"):
 		return dateShape
 	case a.kind == kindText && isLiteral:
 		_, digits, _ := strings.Cut(text, ".")
@@ -86,13 +87,17 @@ func fromDays(c *Call) Value {
 	return c.fail(outOfRange(kindDate))
 }
 
+// firstWeek returns the day on which week 1 starts, in a mode of WEEK.
+func firstWeek(year int, mode int64) time.Time {
+	firstWeekday, needsFourDays := int(mode&1), mode&1 != mode>>2&1
+	inside := time.Date(year, 1, 7-3*int(truth(needsFourDays)), 0, 0, 0, 0, time.UTC)
+	return inside.AddDate(0, 0, -(int(inside.Weekday())+7-firstWeekday)%7)
+}
+
 // week returns the week of t in one of the eight modes of WEEK, and the year that it belongs to.
 func week(t time.Time, mode int64) (year, number int) {
-	firstWeekday, wraps, needsFourDays := mode&1, mode&2 != 0, mode&1 != mode>>2&1
-	start := func(year int) int64 {
-		inFirstWeek := time.Date(year, 1, 7-3*int(truth(needsFourDays)), 0, 0, 0, 0, time.UTC)
-		return dayNumber(inFirstWeek) - (int64(inFirstWeek.Weekday())+7-firstWeekday)%7
-	}
+	wraps := mode&2 != 0
+	start := func(year int) int64 { return dayNumber(firstWeek(year, mode)) }
 	year, today := t.Year(), dayNumber(t)
 	if wraps && today < start(year) {
 		year--
@@ -128,12 +133,14 @@ func unixTimestamp(c *Call) Value {
 
 // microseconds returns argument i, a number of seconds. It clamps it far beyond all times.
 func (c *Call) microseconds(i int) int64 {
-	limit := decimal.New(1, 18)
-	return decimal.Max(limit.Neg(), decimal.Min(limit, c.decimal(i).Shift(maxTimeScale))).Round(0).IntPart()
+	if f := c.float(i); math.Abs(f) > 1e12 {
+		return int64(math.Copysign(1e18, f))
+	}
+	return c.decimal(i).Shift(maxTimeScale).Round(0).IntPart()
 }
 
 func fromUnixTime(c *Call) Value {
-	if t := time.UnixMicro(c.microseconds(0)); !c.decimal(0).IsNegative() && t.Unix() <= maxUnixTime {
+	if t := time.UnixMicro(c.microseconds(0)); c.float(0) >= 0 && t.Unix() <= maxUnixTime {
 		return round(t.UTC(), c.result.scale)
 	}
 	return nil
@@ -144,15 +151,16 @@ func secondsToTime(c *Call) Value {
 }
 
 // hasDate reports whether the value of argument i has a date, and not only a time of day.
-func (c *Call) hasDate(i int) bool { return c.args[i].hasDate() || matchDatetime(c.bytes(i)) != nil }
+func (c *Call) hasDate(i int) bool {
+	return c.args[i].hasDate() || isDatetime(timeText(c.get(i), c.args[i].shape), c.args[i].shape)
+}
 
 func timeDifference(c *Call) Value {
-	_, _ = c.duration(0), c.duration(1) // refuses a date in quotes, which MySQL reads as 00:20:26
 	switch {
 	case c.as(0, timeShape) == nil || c.as(1, timeShape) == nil:
 		return nil
 	case c.hasDate(0) != c.hasDate(1) || (c.args[0].kind == kindDate) != (c.args[1].kind == kindDate):
-		return c.refuse("of different types", "cast both to DATETIME or to TIME")
+		return nil
 	case c.hasDate(0):
 		return timespan(c.datetime(0).Sub(c.datetime(1)))
 	}
@@ -161,7 +169,51 @@ func timeDifference(c *Call) Value {
 
 func timestamp(c *Call) Value {
 	if len(c.args) == 2 && c.hasDate(1) {
-		return c.refuse("of two dates", "use TIME for the second one")
+		return nil
 	}
 	return validTime(c.datetime(0).Add(c.duration(1)))
+}
+
+// addingTime defines ADDTIME for the sign 1, and SUBTIME for -1.
+func addingTime(sign time.Duration) definition {
+	result := func(c *Call) shape {
+		if k := c.args[0].kind; k.isTemporal() {
+			return withTimeScale(max(k, kindDatetime), 2)(c)
+		}
+		return textShape
+	}
+	return definition{"tt", result, func(c *Call) Value {
+		switch {
+		case c.hasDate(1):
+			return nil
+		case c.hasDate(0):
+			return validTime(c.datetime(0).Add(sign * c.duration(1)))
+		}
+		return timespan(c.duration(0) + sign*c.duration(1))
+	}}
+}
+
+func makeDate(c *Call) Value {
+	year, days := int(c.int(0)), int(c.int(1))
+	if year < 0 || year > 9999 || days < 1 || days > math.MaxInt32 {
+		return nil
+	}
+	if year < 100 {
+		year = fullYear(year)
+	}
+	return validTime(time.Date(year, 1, days, 0, 0, 0, 0, time.UTC))
+}
+
+// toYear is CAST AS YEAR.
+func toYear(c *Call) Value {
+	switch n, a := int(c.int(0)), c.args[0]; {
+	case a.isTemporal():
+		return c.datetime(0).Year()
+	case a.kind == kindText && !integerPrefix.MatchString(strings.TrimSpace(c.bytes(0))):
+	case n == 0 && !a.isString(), n > 1900 && n <= 2155:
+		return n
+	case n >= 0 && n < 100:
+		return fullYear(n)
+	}
+	return nil
 }

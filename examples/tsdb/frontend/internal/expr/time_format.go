@@ -11,6 +11,8 @@ import (
 var (
 	// compoundSpecifiers expands the specifiers that stand for several others.
 	compoundSpecifiers = strings.NewReplacer("%%", "%%", "%T", "%H:%i:%s", "%r", "%h:%i:%s %p")
+	// zeroDateFields has the parts of a date that TIME_FORMAT can show.
+	zeroDateFields = strings.NewReplacer("%%", "%%", "%Y", "0000", "%y", "00", "%m", "00", "%c", "0", "%d", "00", "%e", "0")
 	// layouts has the specifiers that package time can format.
 	layouts = map[byte]string{
 		'a': "Mon", 'b': "Jan", 'c': "1", 'd': "02", 'e': "2", 'h': "03", 'I': "03", 'i': "04", 'j': "002", 'l': "3",
@@ -75,8 +77,8 @@ func appendField(text []byte, t time.Time, hours int, specifier byte) []byte {
 
 func timeFormat(c *Call) Value {
 	d, format := c.duration(0), c.bytes(1)
-	if hasSpecifier(format, dateSpecifiers) {
-		return c.refuse("with a part of a date", "use DATE_FORMAT")
+	if format = zeroDateFields.Replace(format); hasSpecifier(format, dateSpecifiers) {
+		return nil
 	}
 	if d < 0 && format != "" {
 		format = "-" + format

@@ -27,6 +27,8 @@ var parsedFields = func() map[byte]parsedField {
 	for specifiers, pattern := range map[string]string{
 		"Y": `\d{1,4}`, "y": `\d\d?`, "mc": `\d\d?`, "de": `\d\d?`, "D": `\d\d?..`, "j": `\d{1,3}`, "M": `[a-z]+`, "b": `[a-z]+`,
 		"W": `(mon|tues|wednes|thurs|fri|satur|sun)day`, "a": `mon|tue|wed|thu|fri|sat|sun`,
+		"U": `\d\d?`, "u": `\d\d?`, "V": `\d\d?`, "v": `\d\d?`, "X": `\d{1,4}`, "x": `\d{1,4}`, "w": `[0-6]`,
+		"#": `\d*`, "@": `[a-z]*`, ".": `[[:punct:]]*`,
 		"Hk": `\d\d?`, "hIl": `\d\d?`, "i": `\d\d?`, "sS": `\d\d?`, "f": `\d{1,6}`, "p": `[ap]m`,
 	} {
 		for _, s := range []byte(specifiers) {
@@ -57,13 +59,10 @@ func (c *Call) scanFields() map[byte]string {
 			continue
 		}
 		f, ok := parsedFields[format[1]]
-		if !ok {
-			c.refuse("with "+format[:2], "parse a year, a month and a day, and add an INTERVAL")
+		if !ok || !f.pattern.MatchString(text) {
 			return nil
 		}
-		if fields[f.name] = f.pattern.FindString(text); fields[f.name] == "" {
-			return nil
-		}
+		fields[f.name] = f.pattern.FindString(text)
 		text, format = text[len(fields[f.name]):], format[2:]
 	}
 }
@@ -92,7 +91,7 @@ func parseTime(c *Call) Value {
 	case c.result.kind == kindTime:
 		year, month, dayOfMonth = 1, 1, 1
 	case year*month*dayOfMonth == 0:
-		return c.refuse("of an incomplete date", "add the missing parts with CONCAT")
+		return nil
 	}
 	if t, ok := makeDatetime(year, month, dayOfMonth, hour, atoi(f['i']), atoi(f['s'])); ok {
 		return t.Add(parseFraction(f['f']))
@@ -104,7 +103,25 @@ func parseTime(c *Call) Value {
 func parsedDate(f map[byte]string) (year, month, dayOfMonth int) {
 	digits := cmp.Or(f['Y'], f['y'])
 	if year = atoi(digits); len(digits) == 1 || len(digits) == 2 {
-		year = 1970 + (year+30)%100
+		year = fullYear(year)
+	}
+	for mode, specifier := range []byte("UuVv") {
+		name, number := strings.ToLower(cmp.Or(f['W'], f['a'])), atoi(f[specifier])
+		if f[specifier] == "" || name+f['w'] == "" {
+			continue
+		}
+		if mode >= 2 {
+			year = atoi(f["Xx"[mode&1]])
+		}
+		if year == 0 || number > 53 || mode >= 2 && number == 0 {
+			return 0, 0, 0
+		}
+		weekday := atoi(f['w'])
+		if name != "" {
+			weekday = strings.Index("sun mon tue wed thu fri sat", name[:3]) / 4
+		}
+		t := firstWeek(year, int64(mode)).AddDate(0, 0, 7*(number-1)+(weekday+7-mode&1)%7)
+		return t.Year(), int(t.Month()), t.Day()
 	}
 	if n := atoi(f['j']); n > 0 {
 		t := time.Date(year, 1, n, 0, 0, 0, 0, time.UTC)

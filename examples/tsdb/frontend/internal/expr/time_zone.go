@@ -1,10 +1,11 @@
 package expr
 
 import (
-	"fmt"
 	"regexp"
 	"strings"
 	"time"
+
+	"github.com/dolthub/vitess/go/mysql"
 )
 
 var offsetPattern = regexp.MustCompile(`^([-+])(\d\d?):([0-5]?\d)$`)
@@ -18,7 +19,7 @@ func parseOffset(text string) (time.Duration, bool) {
 	return offset, offset > -14*time.Hour && offset <= 14*time.Hour
 }
 
-// zone returns the time zone that argument i names. It loads each zone once, not for each row.
+// zone returns the time zone that argument i names, or nil. It loads each zone once.
 func (c *Call) zone(i int) *time.Location {
 	name := c.bytes(i)
 	if zone := c.zones[name]; zone != nil {
@@ -30,7 +31,8 @@ func (c *Call) zone(i int) *time.Location {
 	} else if named, err := time.LoadLocation(name); err == nil && name != "" && name != "Local" {
 		zone = named
 	} else if !strings.EqualFold(name, "SYSTEM") && !strings.EqualFold(name, "UTC") {
-		c.refuse(fmt.Sprintf("with the time zone %.80q", name), "write it as in '+01:00' or 'Europe/Berlin'")
+		warnOnce(c.ctx, mysql.ERUnknownTimeZone, "Unknown time zone: write it as in '+01:00' or 'Europe/Berlin'")
+		return nil
 	}
 	if c.zones == nil {
 		c.zones = map[string]*time.Location{}
@@ -57,6 +59,9 @@ func instantOf(wall time.Time, zone *time.Location) time.Time {
 }
 
 func convertZone(c *Call) Value {
+	if c.zone(1) == nil || c.zone(2) == nil {
+		return nil
+	}
 	instant, to := instantOf(c.datetime(0), c.zone(1)), c.zone(2)
 	if instant.Unix() < 1 || instant.Unix() > maxUnixTime {
 		return c.datetime(0)

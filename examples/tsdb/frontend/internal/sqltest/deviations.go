@@ -30,6 +30,9 @@ var unspecified = anyOf(
 	// the time -00:00:00, and stops at the T of a time. MariaDB follows other rules there.
 	`(IS_IPV.|JSON_VALID)\((ok|[niufvd]|ts|us)\).*LIMIT`, `'\$\[1\]'\) = [iu] .*LIMIT`,
 	`CAST\((-0.3e0|v) AS TIME\)`, `TIMEDIFF.*'2021-01-03T`,
+	// A TIME gets the current date, which a recording can't have.
+	`^SELECT ((\w*(YEAR|QUARTER|MONTH|DAY|WEEK|DATE|TIMESTAMP)\w*|CONVERT_TZ)\(|EXTRACT\([YQW]).*'-25:34:56'`,
+	`'-25:34:56' AS TIME\)(.* AS DATE| \+ INTERVAL 1 (DAY|WEEK|MONTH|QUARTER|YEAR))`, `(id, (d|ts|us)\)|WHERE (d|ts|us) >=).*'-25:34:56'`,
 	// JSON has only one type of number here, so 100.0 is written as 100.
 	`JSON_VALUE\('1e2', '\$\[0`,
 )

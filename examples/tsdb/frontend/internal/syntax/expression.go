@@ -1,8 +1,10 @@
 package syntax
 
 import (
+	"fmt"
 	"strings"
 
+	"github.com/dolthub/go-mysql-server/sql"
 	ast "github.com/dolthub/vitess/go/vt/sqlparser"
 
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/expr"
@@ -73,18 +75,15 @@ func (t translator) unary(e *ast.UnaryExpr) ast.Expr {
 	case "!":
 		return not(t.condition(e.Expr))
 	default: // BINARY, or a character set such as _utf8mb4
-		return inCharset(t.expr(e.Expr), strings.TrimPrefix(operator, "_"), -1)
+		return inCharset(cast(t.expr(e.Expr), "binary", -1, 0), strings.TrimPrefix(operator, "_"), -1)
 	}
 }
 
 func inCharset(e ast.Expr, charset string, length int) ast.Expr {
-	switch strings.ToLower(charset) {
-	case "binary":
+	if charset = strings.ToLower(charset); charset == "binary" {
 		return cast(e, "binary", length, 0)
-	case "", "utf8", "utf8mb3", "utf8mb4":
-		return cast(e, "char", length, 0)
 	}
-	return failing(expr.Refuse("the character set "+charset, "use utf8mb4"))
+	return wrap(fmt.Sprint(charset, " ", length), e, func(e sql.Expression) (sql.Expression, error) { return expr.InCharset(e, charset, length) })
 }
 
 func (t translator) binary(e *ast.BinaryExpr) ast.Expr {

@@ -20,6 +20,8 @@ func (t translator) function(e ast.Expr) ast.Expr {
 		if e.Over == nil && !e.Distinct {
 			return t.scalar(e.Name.Lowered(), arguments(e.Exprs))
 		}
+	case *ast.ValuesFuncExpr: // it has a value only in ON DUPLICATE KEY UPDATE
+		return t.call("nullif", e.Name, e.Name)
 	case *ast.GroupConcatExpr:
 		return t.groupConcat(e)
 	case *ast.ConvertExpr:
@@ -83,9 +85,15 @@ func (t translator) scalar(name string, args ast.Exprs) ast.Expr {
 			interval = &ast.IntervalExpr{Expr: args[1], Unit: "day"}
 		}
 		return t.shift(args[0], shiftOperators[name], interval)
-	case name == "rand" && len(args) > 0:
-		return failing(expr.Refuse("RAND with a seed", "use RAND(), or CRC32 of a column for a repeatable sample"))
-	case expr.IsLeftToEngine(name):
+	case name == "name_const" && len(args) == 2:
+		return t.expr(args[1])
+	case name == "json_value" && len(args) == 3 && is[*ast.SQLVal](args[2]): // the engine's form of RETURNING
+		typeName := strings.ToLower(string(args[2].(*ast.SQLVal).Val))
+		if typeName == "json" {
+			name = "json_extract"
+		}
+		return cast(t.call(name, args[:2]...), typeName, -1, 0)
+	case expr.IsLeftToEngine(name) && (name != "rand" || len(args) == 0):
 		f := &ast.FuncExpr{Name: ast.NewColIdent(name)}
 		for _, arg := range args {
 			f.Exprs = append(f.Exprs, &ast.AliasedExpr{Expr: t.expr(arg)})
