@@ -17,8 +17,9 @@ func TestRefusalsSayWhatToWrite(t *testing.T) {
 		{"SELECT ts + INTERVAL '1:30' HOUR_MINUTE FROM m", 1064, "each part"},
 		{"SELECT @n := 1", 1064, "ROW_NUMBER"},
 		{"SELECT id FROM m PARTITION (p0)", 1235, "use WHERE"},
-		{"SELECT 'ß' = 'ss' COLLATE utf8mb4_0900_ai_ci", 1235, "general_ci"},
-		{"SELECT 1 FROM information_schema.columns WHERE column_key = 2", 1235, "with text"},
+		{"SELECT 'ß' = 'ss' COLLATE utf8mb4_unicode_520_ci", 1235, "general_ci"},
+		{"SELECT REPEAT('ab', 200000) REGEXP '^((a)|(b))*$'", 3699, "backtracks"},
+		{"SELECT 'a' REGEXP REPEAT('[', 9999)", 1235, "nested too deeply"},
 		{"WITH w AS (SELECT RAND() AS r) SELECT 1 FROM w a JOIN w b USING (r)", 1235, "in a table"},
 		{"WITH RECURSIVE c AS (SELECT 1 AS n UNION SELECT n + 1 FROM c) SELECT MAX(n) FROM c", 1235, "shorter series"},
 		{"INSERT INTO m VALUES (3, 'a', STR_TO_DATE('31/12/2025', '%m/%d/%Y'))", 1292, "31/12/2025"},
@@ -26,6 +27,7 @@ func TestRefusalsSayWhatToWrite(t *testing.T) {
 		{"SET @a = 2.5, @b = @a * 2", 1235, "two statements"},
 	})
 	checkResults(t, db, []queryCase{
+		{"SELECT column_name FROM information_schema.columns WHERE column_key = 2 AND table_name = 'm'", "id"},
 		{"VALUES ROW(1), ROW(300)", "1\n300"},
 		{"SELECT ts FROM m WHERE id = 1", "2026-01-01 00:00:00"},
 		{"SHOW VARIABLES WHERE Variable_name IN ('TIME_ZONE', 'x')", "time_zone|+00:00"},

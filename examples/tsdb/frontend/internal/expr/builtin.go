@@ -9,7 +9,6 @@ import (
 	"github.com/dolthub/go-mysql-server/sql"
 	"github.com/dolthub/go-mysql-server/sql/expression"
 	"github.com/dolthub/go-mysql-server/sql/expression/function"
-	"github.com/dolthub/go-mysql-server/sql/types"
 	"github.com/dolthub/vitess/go/mysql"
 )
 
@@ -20,8 +19,6 @@ func (a *argument) engineShape() shape {
 	switch a.param {
 	case 's':
 		return textShape
-	case 'j':
-		return jsonShape
 	case '_', 'v':
 		return a.shape
 	}
@@ -47,8 +44,6 @@ func builtin(c *Call) Value {
 		switch s := a.engineShape(); a.param {
 		case 's':
 			row[i] = c.text(i)
-		case 'j':
-			row[i] = asDocument(types.DeepCopyJson(c.document(i)))
 		case 'b':
 			row[i] = []byte(c.encoded(i))
 		default:
@@ -65,6 +60,9 @@ func builtin(c *Call) Value {
 var uncompared = definition{"?_*", engineResult, func(c *Call) Value {
 	if c.generation == 1 {
 		warnOnce(c.ctx, mysql.ERNotSupportedYet, "the function "+strings.ToUpper(c.name)+" is not tested against MySQL, and its result may differ")
+	}
+	if strings.HasPrefix(c.name, "st_") {
+		return spatial(c)
 	}
 	return builtin(c)
 }}
@@ -86,14 +84,14 @@ func warnOnce(ctx *sql.Context, code int, message string) {
 // These functions depend on the session or on chance. The engine evaluates them.
 var (
 	sessionFunctions = strings.Fields(
-		"charset collation connection_id current_user database found_rows last_insert_id row_count schema user version")
+		"charset coercibility collation connection_id current_user database found_rows icu_version last_insert_id row_count schema user version")
 	volatileFunctions = strings.Fields(
 		"get_lock is_free_lock is_used_lock rand random_bytes release_all_locks release_lock sleep sysdate uuid")
 )
 
 // IsLeftToEngine reports whether the engine evaluates the named function by itself.
 func IsLeftToEngine(name string) bool {
-	return name == "icu_version" || slices.Contains(sessionFunctions, name) || IsVolatile(name)
+	return slices.Contains(sessionFunctions, name) || IsVolatile(name)
 }
 
 // IsVolatile reports whether each call of the named function may have another result.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -103,7 +104,7 @@ func newCall(name string, d definition, args ...sql.Expression) (*Call, error) {
 	if params = required + optional; len(args) < len(required) || len(args) > len(params) && !repeats {
 		return nil, wrongParameterCount(name)
 	}
-	c := &Call{name: name, definition: d, args: make([]argument, len(args)), texts: textShape, isConstant: name != "rand", workFactor: workFactor(name)}
+	c := &Call{name: name, definition: d, args: make([]argument, len(args)), texts: textShape, isConstant: true, workFactor: workFactor(name)}
 	for i, e := range args {
 		if types.IsTuple(e.Type()) {
 			return nil, Refuse("an operand with several columns", "compare the columns one by one, or use IN (SELECT …)")
@@ -205,11 +206,13 @@ func (c *Call) convert(v Value, from, to shape) Value {
 	converted, err := convert(v, from, to)
 	switch {
 	case c.isStrict || v == nil || converted != nil:
-	case to.kind == kindInt && !from.isEnum: // it is out of range
+	case to.kind == kindInt: // it is out of range
 		if d, _ := toDecimal(v, from, true); d.IsNegative() {
 			return int64(math.MinInt64)
 		}
 		return int64(math.MaxInt64)
+	case err == nil && to.hasDate() && hasZeroPart(v, from) && slices.Contains([]string{"date_format", "timestamp", "extract"}, c.name):
+		return c.refuse("of a date whose month or day is zero", "use YEAR, MONTH and DAY")
 	case err == nil:
 		warnOnce(c.ctx, mysql.ERTruncatedWrongValue, "Incorrect time value: write it as in '2026-01-31 23:59:59', or use FROM_UNIXTIME")
 	}

@@ -1,6 +1,7 @@
 package expr
 
 import (
+	"cmp"
 	"fmt"
 	"unicode/utf8"
 
@@ -59,3 +60,16 @@ func InCharset(e sql.Expression, name string, length int) (sql.Expression, error
 }
 
 var errNotText = Refuse("using bytes that are not UTF-8 as text", "use HEX")
+
+// CollationCoercibility implements sql.CollationCoercible.
+func (c *Call) CollationCoercibility(*sql.Context) (sql.CollationID, byte) {
+	switch c.result.kind {
+	case kindText:
+		return cmp.Or(c.result.collation, sql.Collation_Default), 4 - 2*c.result.strength
+	case kindJSON:
+		return sql.Collation_utf8mb4_bin, 2
+	case kindBytes:
+		return sql.Collation_binary, 2
+	}
+	return sql.Collation_binary, 5
+}

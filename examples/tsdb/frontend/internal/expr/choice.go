@@ -2,6 +2,7 @@ package expr
 
 import (
 	"slices"
+	"time"
 )
 
 // anyArgument returns the shape of a function that returns one of its arguments.
@@ -60,7 +61,7 @@ func extreme(sign int) definition {
 		case has(kind.isTemporal) && has(kind.isNumber):
 			c.refuse("that compares times with numbers", "use FROM_UNIXTIME")
 		case has(func(k kind) bool { return k == kindJSON }):
-			c.refuse("of JSON", "use CAST")
+			return textShape
 		case has(kind.hasDate) && s.isString():
 			s = shape{}
 			for i := range c.args {
@@ -78,6 +79,9 @@ func extreme(sign int) definition {
 			if v := c.operand(i, c.result); c.result.order(v, best) == sign {
 				best = v
 			}
+		}
+		if t, ok := best.(time.Time); ok && t.Year() <= 0 {
+			return c.fail(outOfRange(c.result.kind))
 		}
 		return best
 	}}

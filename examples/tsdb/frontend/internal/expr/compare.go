@@ -87,6 +87,14 @@ func (c *Call) comparedAs(i, j int) shape {
 	if a.hasDate() && b.isNumber() && !b.isConstant || a.isNumber() && !a.isConstant && b.hasDate() {
 		return floatShape
 	}
+	if a.kind == kindTime && b.isString() || a.isString() && b.kind == kindTime {
+		if c.args[i].kind == kindTime {
+			i = j
+		}
+		if c.get(i) != nil && (c.as(i, timeShape) == nil || c.hasDate(i)) {
+			return bytesShape // the text is not a time of day
+		}
+	}
 	return comparedAs(a.shape, b.shape)
 }
 
@@ -102,13 +110,24 @@ func (s shape) expands() bool {
 	return s.collation == sql.Collation_utf8mb4_0900_ai_ci || strings.HasSuffix(s.collation.Name(), "_unicode_ci")
 }
 
-// operand is like as. A value that is not a time comes before all times. A constant of that kind
-// fails, unless it is in the year 0.
+// earlyDate returns what a comparison uses for a date in the year 0, and for text in a row that is
+// not a date. It returns nil for other values.
+func earlyDate(v Value, from, to shape, isConstant bool) Value {
+	if v == nil || from.isTemporal() || !to.hasDate() {
+		return nil
+	}
+	if m, date := dateFields(v, from); m != nil && date[0] == 0 || m == nil && !isConstant && from.isString() {
+		return time.Date(0, time.Month(date[1]), date[2], 0, 0, 0, 0, time.UTC)
+	}
+	return nil
+}
+
+// operand is like as, but fails for a constant that is not a time. The result would be arbitrary.
 func (c *Call) operand(i int, s shape) Value {
 	raw, a := c.get(i), &c.args[i]
-	if raw != nil && s.hasDate() && !a.isTemporal() && a.convertedTo != s.kind {
-		if m, date := dateFields(raw, a.shape); m != nil && date[0] == 0 || m == nil && !a.isConstant && a.isString() {
-			return time.Date(0, time.Month(date[1]), date[2], 0, 0, 0, 0, time.UTC)
+	if a.convertedTo != s.kind {
+		if date := earlyDate(raw, a.shape, s, a.isConstant); date != nil {
+			return date
 		}
 	}
 	v := c.as(i, s)
@@ -181,7 +200,7 @@ func inList(c *Call) Value {
 	if c.list == nil {
 		c.list = &constantList{shape: c.comparedAs(0, 1), keys: map[string]bool{}}
 		for i := 1; i < len(c.args); i++ {
-			if s := c.comparedAs(0, i); s == c.list.shape && c.args[i].isConstant && c.get(i) != nil {
+			if s := c.comparedAs(0, i); s == c.list.shape && c.args[i].kind != kindTime && c.args[i].isConstant && c.get(i) != nil {
 				c.list.keys[string(s.appendKey(nil, c.operand(i, s)))] = true
 			} else {
 				c.list.others = append(c.list.others, i)

@@ -83,8 +83,8 @@ func convert(v Value, from, to shape) (Value, error) {
 	switch {
 	case v == nil || to.kind == kindNull:
 		return v, nil
-	case from.isEnum && to.isNumber():
-		return nil, Refuse("using an ENUM as a number", "compare it with text")
+	case from.enum != nil && to.isNumber():
+		return toNumber(int64((*from.enum).IndexOf(fmt.Sprint(v))), intShape, to.kind)
 	case to.isNumber():
 		return toNumber(v, from, to.kind)
 	case to.isString():
@@ -172,6 +172,7 @@ func toDecimal(v Value, from shape, whole bool) (decimal.Decimal, error) {
 		if whole {
 			v = round(v, 0)
 		}
+		from.scale = 0 // MySQL keeps a fraction only if there is one
 		text, _ := toText(v, from)
 		return decimal.NewFromString(text[:1] + timeSeparators.Replace(text[1:]))
 	case types.JSONDocument:
@@ -187,11 +188,11 @@ var timeSeparators = strings.NewReplacer("-", "", ":", "", " ", "")
 // parseNumber returns the number at the start of text, or 0.
 func parseNumber(text string, whole bool) (decimal.Decimal, error) {
 	const maxExponent = 400 // beyond the range of DOUBLE
-	prefix := floatPrefix
+	prefix, spaces := floatPrefix, " \t\n\v\f\r"
 	if whole {
-		prefix = integerPrefix
+		prefix, spaces = integerPrefix, " \t"
 	}
-	d, err := decimal.NewFromString(cmp.Or(prefix.FindString(strings.TrimLeft(text, " \t\n\v\f\r")), "0"))
+	d, err := decimal.NewFromString(cmp.Or(prefix.FindString(strings.TrimLeft(text, spaces)), "0"))
 	if err != nil || d.Exponent() > maxExponent || d.Exponent() < -maxExponent {
 		return decimal.Zero, outOfRange(kindFloat)
 	}

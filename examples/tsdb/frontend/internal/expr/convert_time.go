@@ -26,7 +26,7 @@ var (
 	shortDatetimePattern   = regexp.MustCompile(`^(\d\d)(\d\d)(\d\d?)(?:T?(\d\d?)(?:(\d\d?)(?:(\d\d?)(?:\.(\d*))?)?)?)?()()$`)
 	timePattern            = regexp.MustCompile(`(?s)^(-?)(?:(\d+)\s+)?(\d+)(?::(\d+)(?::(\d+))?)?(?:\.(\d*))?(.*)`)
 	exponentPattern        = regexp.MustCompile(`^[eE][-+]?\d`)
-	ignoredOffsetPattern   = regexp.MustCompile(`^[-+]|^\s+[-+][0:]*[1-9]`)
+	ignoredOffsetPattern   = regexp.MustCompile(`^\s+[-+][0:]*[1-9]`)
 )
 
 // matchDatetime returns the whole text, six fields, the fraction, the zone and the rest, or nil.
@@ -41,12 +41,14 @@ func matchDatetime(text string) []string {
 
 // timeText returns the text that v has as a time. A number gets the leading zeros of a date.
 func timeText(v Value, from shape) string {
-	if document, ok := v.(types.JSONDocument); ok {
-		return fmt.Sprint(document.Val)
-	}
-	text, _ := toText(v, from)
-	if f, ok := v.(float64); ok {
-		text = strconv.FormatFloat(f, 'f', -1, 64)
+	text := fmt.Sprint(v)
+	switch x := v.(type) {
+	case types.JSONDocument:
+		text = fmt.Sprint(x.Val)
+	case uint64:
+		text = fmt.Sprint(int64(x))
+	case float64:
+		text = strconv.FormatFloat(x, 'f', -1, 64)
 	}
 	switch whole, _, _ := strings.Cut(text, "."); {
 	case !from.isNumber() || len(whole) < 3 || whole[0] == '-':
@@ -80,6 +82,11 @@ func dateFields(v Value, from shape) (m []string, date [3]int) {
 	return m, date
 }
 
+func hasZeroPart(v Value, from shape) bool {
+	m, date := dateFields(v, from)
+	return m != nil && date[1]*date[2] == 0 && (from.isNumber() || date != [3]int{})
+}
+
 func fullYear(twoDigits int) int { return 1970 + (twoDigits+30)%100 }
 
 // ParseDatetime returns the time that a comparison with text uses.
@@ -103,8 +110,11 @@ func toDatetime(v Value, from shape) (Value, error) {
 	}
 	t, _ := makeDatetime(date[0], date[1], date[2], atoi(m[4]), atoi(m[5]), atoi(m[6]))
 	offset, ok := parseOffset(cmp.Or(m[8], "+00:00"))
-	if !ok || ignoredOffsetPattern.MatchString(m[9]) {
-		return nil, Refuse("this offset of a time zone", "write it as in '2026-01-31 23:59:59+02:00'")
+	if !ok || m[6] != "" && strings.IndexAny(m[9], "+-") == 0 {
+		return nil, nil
+	}
+	if ignoredOffsetPattern.MatchString(m[9]) {
+		return nil, Refuse("an offset after a space, which MySQL ignores,", "write it as in '2026-01-31 23:59:59+02:00'")
 	}
 	if date[0] == 0 && date[1] <= 2 { // in MySQL, the year 0 has no leap day
 		return nil, Refuse("a date before March of the year 0", "use '0001-01-01'")

@@ -2,6 +2,7 @@ package expr
 
 import (
 	"bytes"
+	"compress/zlib"
 	"crypto/sha256"
 	"crypto/sha512"
 	"encoding/base64"
@@ -120,9 +121,12 @@ func (c *Call) changeBase(from, to int64) Value {
 	if from < 0 {
 		n, overflow = min(n, math.MaxInt64+uint64(truth(negative))), nil
 	}
-	if c.args[0].isHex {
+	switch {
+	case c.args[0].isHex:
 		n = c.bits(0)
-	} else if negative && overflow == nil {
+	case negative && overflow != nil:
+		n = 0
+	case negative:
 		n = -n
 	}
 	if to < 0 {
@@ -151,4 +155,23 @@ func (c *Call) digest(newHash func() hash.Hash) Value {
 	h := newHash()
 	_, err := io.WriteString(h, c.encoded(0))
 	return c.check(hex.EncodeToString(h.Sum(nil)), err)
+}
+
+// uncompress reads the length and the zlib stream that COMPRESS writes.
+func uncompress(c *Call) Value {
+	const headerSize = 4
+	raw := []byte(c.bytes(0))
+	if len(raw) == 0 {
+		return ""
+	}
+	r, err := zlib.NewReader(bytes.NewReader(raw[min(headerSize, len(raw)):]))
+	if err != nil {
+		return nil
+	}
+	if length := int64(binary.LittleEndian.Uint32(raw)); length <= maxTextLength && c.reserve(3*length) {
+		if text, err := io.ReadAll(io.LimitReader(r, length+1)); int64(len(text)) <= length {
+			return orNull(text, err)
+		}
+	}
+	return nil
 }

@@ -88,7 +88,7 @@ var functions = byName(map[string]definition{
 	"asin":          ofFloat(math.Asin),
 	"acos":          ofFloat(math.Acos),
 	"atan, atan2":   {"f?f", aFloat, arcTangent},
-	"rand":          {"_", aFloat, random},
+	"rand":          {"__", aFloat, random},
 	"pi":            {"", aFloat, builtin},
 
 	"sin, cos, tan, cot, degrees, radians": {"f", aFloat, builtin},
@@ -151,7 +151,8 @@ var functions = byName(map[string]definition{
 	"crc32":       {"b", returns(uintShape), func(c *Call) Value { return crc32.ChecksumIEEE([]byte(c.encoded(0))) }},
 	"md5":         {"b", aText, func(c *Call) Value { return c.digest(md5.New) }},
 	"sha, sha1":   {"b", aText, func(c *Call) Value { return c.digest(sha1.New) }},
-	"sha2":        {"bi", aText, func(c *Call) Value { return c.digest(sha2Hashes[c.smallInt(1)]) }},
+	"sha2":        {"bi", aText, func(c *Call) Value { return c.digest(sha2Hashes[c.int(1)]) }},
+	"uncompress":  {"b", aBlob, uncompress},
 	"to_base64":   {"b", aText, toBase64},
 	"from_base64": {"b", aBlob, fromBase64},
 	"inet_aton":   {"b", returns(uintShape), addressToNumber},
@@ -186,8 +187,8 @@ var functions = byName(map[string]definition{
 	"dayofweek":      ofDate(intShape, func(t time.Time) int { return int(t.Weekday()) + 1 }),
 	"weekday":        ofDate(intShape, func(t time.Time) int { return int(t.Weekday()+6) % 7 }),
 	"dayname":        ofDate(textShape, time.Time.Weekday),
-	"monthname":      ofDate(textShape, time.Time.Month),
-	"last_day":       ofDate(dateShape, lastDay),
+	"monthname":      ofMonth(textShape, time.Time.Month),
+	"last_day":       ofMonth(dateShape, lastDay),
 	"to_days":        ofDate(intShape, dayNumber),
 	"from_days":      {"i", aDate, fromDays},
 	"weekofyear":     ofDate(intShape, func(t time.Time) int { return weekNumber(t, 3) }),
@@ -231,5 +232,5 @@ var functions = byName(map[string]definition{
 
 	"json_set, json_insert, json_replace, json_remove, json_array_append, json_array_insert": {"j_*", aJSON, jsonChange},
 
-	"json_merge, json_merge_preserve": {"jj*", aJSON, builtin},
+	"json_merge, json_merge_preserve": {"jj*", aJSON, jsonMerge},
 })

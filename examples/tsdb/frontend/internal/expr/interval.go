@@ -59,7 +59,7 @@ func shiftResult(c *Call) shape {
 func (c *Call) interval(u unit) (months, microseconds int64) {
 	limit := 1e18 / (u.microseconds + u.months*2e12)
 	n := max(-limit, min(c.wrappedInt(1), limit))
-	if u.name == "second" {
+	if u.name == "second" && !c.args[1].isInteger() {
 		return 0, c.microseconds(1)
 	}
 	return n * u.months, n * u.microseconds

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -25,6 +26,8 @@ func toJSON(v Value, from shape) (Value, error) {
 	switch {
 	case from.isCondition:
 		return asDocument(v != Value(int64(0))), nil
+	case from.isGeometry:
+		return nil, Refuse("a geometry in JSON", "use ST_AsGeoJSON")
 	case from.kind == kindBytes:
 		return asDocument("base64:type15:" + base64.StdEncoding.EncodeToString([]byte(v.(string)))), nil
 	case from.isNumber():
@@ -50,7 +53,10 @@ func (c *Call) document(i int) (v Value) {
 	}
 	return copyJSON(v, func(v Value) Value {
 		if n, ok := v.(json.Number); ok {
-			return cmp.Or(orNull(n.Int64()), orNull(strconv.ParseUint(n.String(), 10, 64)), c.check(n.Float64()))
+			if large, err := strconv.ParseUint(n.String(), 10, 64); err == nil && large > math.MaxUint32 {
+				return large
+			}
+			return cmp.Or(orNull(n.Int64()), c.check(n.Float64()))
 		}
 		return v
 	})
@@ -77,6 +83,8 @@ func copyJSON(v Value, scalar func(Value) Value) Value {
 	}
 	return scalar(v)
 }
+
+func cloneJSON(v Value) Value { return copyJSON(v, func(scalar Value) Value { return scalar }) }
 
 // exactJSON is a document in the hands of the engine. By itself, the engine prints keys without
 // their escapes, and compares integers as floats.
@@ -108,6 +116,9 @@ func members(v Value) (keys []string, values types.JsonArray) {
 	return keys, values
 }
 
+// separatorEscapes undoes the escapes that Go writes and MySQL doesn't.
+var separatorEscapes = strings.NewReplacer(`\\`, `\\`, `\u2028`, "\u2028", `\u2029`, "\u2029")
+
 func appendJSON(text []byte, v Value) []byte {
 	brackets := "[]"
 	switch v := v.(type) {
@@ -120,7 +131,7 @@ func appendJSON(text []byte, v Value) []byte {
 		return append(text, v.StringFixed(max(0, -v.Exponent()))...)
 	default:
 		scalar, _ := types.MarshallJsonValue(v) // fails only for values that are not JSON
-		return append(text, scalar...)
+		return append(text, separatorEscapes.Replace(string(scalar))...)
 	}
 	text = append(text, brackets[0])
 	keys, values := members(v)

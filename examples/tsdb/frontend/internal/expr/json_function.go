@@ -132,6 +132,29 @@ func jsonOverlaps(c *Call) Value {
 	})
 }
 
+func jsonMerge(c *Call) Value {
+	merged := cloneJSON(c.document(0))
+	for i := 1; i < len(c.args); i++ {
+		merged = mergeJSON(merged, cloneJSON(c.document(i)))
+	}
+	return asDocument(merged)
+}
+
+// mergeJSON keeps all values of a and b. It overwrites a.
+func mergeJSON(a, b Value) Value {
+	merged, isObject := a.(types.JsonObject)
+	if !isObject || jsonTypeOf(b) != "OBJECT" {
+		return append(asArray(a), asArray(b)...)
+	}
+	for key, v := range b.(types.JsonObject) {
+		if earlier, ok := merged[key]; ok {
+			v = mergeJSON(earlier, v)
+		}
+		merged[key] = v
+	}
+	return merged
+}
+
 func jsonMergePatch(c *Call) Value {
 	merged, isKnown := Value(nil), false
 	for i := range c.args {

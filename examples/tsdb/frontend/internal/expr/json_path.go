@@ -190,7 +190,7 @@ func jsonSearch(c *Call) Value {
 
 // jsonChange is JSON_SET and its relatives. Each path has a value, except in JSON_REMOVE.
 func jsonChange(c *Call) Value {
-	document, stride := types.DeepCopyJson(c.document(0)), 2-int(truth(c.name == "json_remove"))
+	document, stride := cloneJSON(c.document(0)), 2-int(truth(c.name == "json_remove"))
 	if (len(c.args)-1)%stride != 0 {
 		return c.fail(wrongParameterCount(c.name))
 	}
@@ -202,7 +202,7 @@ func jsonChange(c *Call) Value {
 		if hasWildcard(path) || path == nil && stride == 1 || c.name == "json_array_insert" && (path == nil || !path[len(path)-1].isIndex) {
 			return c.refuse("with this path", "name one member or one element")
 		}
-		document = change(strings.TrimPrefix(c.name, "json_"), document, path, types.DeepCopyJson(c.member(i+stride-1)))
+		document = change(strings.TrimPrefix(c.name, "json_"), document, path, cloneJSON(c.member(i+stride-1)))
 	}
 	return asDocument(document)
 }

@@ -24,6 +24,8 @@ func regular(params string, flagsIndex int, result func(*Call) shape, eval func(
 	return definition{params, result, func(c *Call) Value {
 		source, flags := c.text(1), c.bytes(flagsIndex)
 		switch {
+		case c.texts.kind == kindBytes && (c.args[0].kind == kindText || c.args[1].kind == kindText):
+			return c.refuse("of text and a binary string", "use CAST(… AS CHAR)")
 		case source == "" || source[0] == '{':
 			return c.refuse("with a pattern that is empty or starts with {", `use ^ or \{`)
 		case strings.Trim(flags, "cimnu") != "":

@@ -36,23 +36,28 @@ func translateRegexp(source, flags string) (string, error) {
 	t := regexpTranslator{tokens: regexpToken.FindAllString(regexpFlags.Replace(flags)+source, -1)}
 	var text strings.Builder
 	// In regexp2, only \n ends a line.
-	lines := map[string]string{".": "[^" + lineEnds + "]", "$": `(?=(?:\r\n|[` + lineEnds + `])?\z)`}
+	replaced := map[string]string{".": "[^" + lineEnds + "]", "$": `(?=(?:\r\n|[` + lineEnds + `])?\z)`}
 	if strings.Contains(flags, "u") {
-		clear(lines)
+		clear(replaced)
 	}
 	for depth := 0; len(t.tokens) > 0 && t.err == nil; {
 		token := t.next(depth)
 		if token[0] == '(' || token == ")" {
 			depth += strings.Count(token, "(") - strings.Count(token, ")")
 			enabled, _, _ := strings.Cut(token, "-")
-			if strings.Contains(enabled, "s") {
-				delete(lines, ".")
+			if strings.Contains(enabled, "i") {
+				replaced["ß"] = "(?:ß|ss)"
+			} else if strings.Contains(token, "i") {
+				delete(replaced, "ß")
 			}
-			if strings.Contains(enabled, "m") && len(lines) > 0 {
-				lines["$"], lines["^"] = `(?![^`+lineEnds+`])(?!(?<=\r)\n)`, `(?:\A|(?<=[`+lineEnds+`])(?!\z))`
+			if strings.Contains(enabled, "s") {
+				replaced["."] = `(?>(?=\r.)\r\n|.)`
+			}
+			if strings.Contains(enabled, "m") && replaced["$"] != "" {
+				replaced["$"], replaced["^"] = `(?![^`+lineEnds+`])(?!(?<=\r)\n)`, `(?:\A|(?<=[`+lineEnds+`])(?!\z))`
 			}
 		}
-		text.WriteString(cmp.Or(t.class(token, depth), lines[token], token))
+		text.WriteString(cmp.Or(t.class(token, depth), replaced[token], token))
 	}
 	return text.String(), t.err
 }
@@ -95,17 +100,18 @@ func (t *regexpTranslator) class(token string, depth int) string {
 // set translates the rest of a set, with nested sets, intersections and differences.
 func (t *regexpTranslator) set(first string, depth int) string {
 	var conditions, classes []string
+	isAfterClass := false
 	for characters, operator := []byte(first), ""; t.err == nil; {
 		token := t.next(depth)
 		if class := t.class(token, depth); class != "" {
-			classes = append(classes, class)
+			classes, isAfterClass = append(classes, class), true
 			continue
 		}
 		if token != "]" && (token != "&&" && token != "--" || len(characters)+len(classes) == 0) {
-			if token == "^" {
-				token = `\^`
+			if token == "^" || token == "-" && isAfterClass {
+				token = `\` + token
 			}
-			characters = append(characters, token...)
+			characters, isAfterClass = append(characters, token...), false
 			continue
 		}
 		if len(characters) > 0 {

@@ -3,6 +3,7 @@ package expr
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/dolthub/go-mysql-server/sql"
@@ -100,8 +101,11 @@ func (p *rowPair) convert(values []Value, from []shape) ([]Value, string, error)
 	converted := make([]Value, len(values))
 	for i, to := range p.compared {
 		v, err := fromEngine(values[i], from[i])
-		if err == nil {
+		if converted[i] = earlyDate(v, from[i], to, false); converted[i] == nil && err == nil {
 			converted[i], err = convert(v, from[i], to)
+		}
+		if converted[i] == nil && v != nil && to.kind == kindTime {
+			converted[i] = types.Timespan(math.MaxInt64) // equal to no TIME
 		}
 		if err != nil || converted[i] == nil && v != nil {
 			return nil, "", cmp.Or(err, notATime(v, from[i]))

@@ -10,6 +10,9 @@ func (c *Call) locate(part, whole int, start int64) int64 {
 	if c.texts.kind == kindBytes && c.args[whole].kind != kindBytes {
 		c.texts = stringOf(textShape, c.args[whole].shape)
 	}
+	if start > 1 && start <= characterCount(c.text(whole))+1 && c.text(part) == "" && c.texts.kind == kindText {
+		return 1 + int64(len(substring(c.text(whole), 1, start-1))) // MySQL counts bytes here
+	}
 	needle, haystack := c.texts.weights(c.text(part)), c.texts.weights(c.text(whole))
 	for i := start; i >= 1 && i <= int64(len(haystack)-len(needle)+1); i++ {
 		if slices.Equal(haystack[i-1:][:len(needle)], needle) {

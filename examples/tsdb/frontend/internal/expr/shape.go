@@ -59,8 +59,8 @@ type shape struct {
 	isSmall bool
 	// isCondition marks an integer that becomes true or false in JSON.
 	isCondition bool
-	// isEnum marks text that would count as its position in arithmetic.
-	isEnum bool
+	// enum is set for text that counts as its position in arithmetic.
+	enum *sql.EnumType
 	// isGeometry marks bytes that the engine holds as a spatial value.
 	isGeometry bool
 	// Of two texts, the one with the greater strength decides the collation.
@@ -147,7 +147,10 @@ func shapeOfType(t sql.Type) shape {
 	case sqltypes.IsBinary(q):
 		return bytesShape
 	}
-	s := shape{kind: kindText, strength: columnStrength, isEnum: types.IsEnum(t)}
+	s := shape{kind: kindText, strength: columnStrength}
+	if enum, ok := t.(sql.EnumType); ok {
+		s.enum = new(enum)
+	}
 	if t, ok := t.(sql.TypeWithCollation); ok {
 		s.collation = t.Collation()
 	}

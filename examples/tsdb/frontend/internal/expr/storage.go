@@ -66,7 +66,7 @@ func (c *Call) checkStrictly(a *argument) {
 		text, isText = fmt.Sprint(document.Val), true
 	}
 	number := strings.TrimSpace(text)
-	isPartial := isText && !a.isHex && a.convertedTo.isNumber() && (number == "" || floatPrefix.FindString(number) != number)
+	isPartial := isText && !a.isHex && a.convertedTo.isNumber() && (number == "" && c.name == "as stored" || floatPrefix.FindString(number) != number)
 	if isText && a.convertedTo.isTemporal() {
 		m := matchDatetime(text)
 		isPartial = m != nil && m[9] != "" && m[9] != " +0000 UTC"

@@ -10,9 +10,9 @@ import (
 	"github.com/shopspring/decimal"
 )
 
-// maxTextLength limits the strings that REPEAT and padding make. It is MariaDB's default for
+// maxTextLength limits the strings that REPEAT and padding make. It is MySQL's default for
 // max_allowed_packet.
-const maxTextLength = 16 << 20
+const maxTextLength = 64 << 20
 
 func sameText(c *Call) shape { return c.texts }
 
@@ -106,7 +106,7 @@ func replace(c *Call) Value {
 
 func (c *Call) repeat(s string, count int64) string {
 	if count > maxTextLength/int64(max(1, len(s))) {
-		c.refuse("with a result above 16 MiB", "use a smaller count")
+		c.refuse("with a result above 64 MiB", "use a smaller count")
 		return ""
 	}
 	if !c.reserve(int64(len(s)) * max(0, count) * 6) { // padding converts the result to characters

@@ -76,6 +76,16 @@ func ofDate[T any](result shape, f func(time.Time) T) definition {
 	return definition{"d", returns(result), func(c *Call) Value { return f(c.datetime(0)) }}
 }
 
+// ofMonth is like ofDate, but the day may be zero.
+func ofMonth[T any](result shape, f func(time.Time) T) definition {
+	return definition{"v", returns(result), func(c *Call) Value {
+		if date, ok := c.date(); ok && date[1] != 0 {
+			return f(time.Date(date[0], time.Month(date[1]), 1, 0, 0, 0, 0, time.UTC))
+		}
+		return nil
+	}}
+}
+
 func dayNumber(t time.Time) int64 { return t.Truncate(day).Unix()/secondsPerDay + epochDay }
 
 func lastDay(t time.Time) time.Time { return time.Date(t.Year(), t.Month()+1, 0, 0, 0, 0, 0, time.UTC) }
@@ -84,7 +94,7 @@ func fromDays(c *Call) Value {
 	if n := c.int(0); n >= 366 && n <= 3652424 {
 		return time.Unix((n-epochDay)*secondsPerDay, 0).UTC()
 	}
-	return c.fail(outOfRange(kindDate))
+	return c.refuse("outside the years 1 to 9999", "use a number from 366 to 3652424")
 }
 
 // firstWeek returns the day on which week 1 starts, in a mode of WEEK.
@@ -184,6 +194,8 @@ func addingTime(sign time.Duration) definition {
 	}
 	return definition{"tt", result, func(c *Call) Value {
 		switch {
+		case c.args[1].kind == kindDate:
+			return c.refuse("of two dates", "use an INTERVAL")
 		case c.hasDate(1):
 			return nil
 		case c.hasDate(0):

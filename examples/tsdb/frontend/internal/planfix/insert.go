@@ -35,6 +35,13 @@ func forStorage(source sql.Node, insert *plan.InsertInto) (_ sql.Node, err error
 		rows = values.ExpressionTuples
 	} else {
 		rows = append(rows, fieldsOf(source.Schema()))
+		if project, ok := source.(*plan.Project); ok {
+			for i, item := range project.Projections {
+				if named, ok := item.(expr.Named); ok && is[*expression.Literal](named.Child) {
+					rows[0][i] = named.Child // x'41' is a number only as a literal
+				}
+			}
+		}
 		source = plan.NewProject(rows[0], source)
 	}
 	schema := insert.Destination.Schema()

@@ -15,7 +15,6 @@ var WrongInMySQL = anyOf(
 	`STRCMP\(([iu],|.*, [iu]\))`,                                                                    // it compares numbers, not strings
 	`d >?= 20240229123456|20240229123456 IN \(SELECT d`,                                             // it drops the time
 	`\(id, [iu]\) SELECT 1, d `,                                                                     // it adds a time to the date
-	`DAY_SECOND FROM '2023-02-29'`,                                                                  // it reads the year as a time
 )
 
 // unspecified matches the forms that are left out, because the manual defines no answer, or neither
@@ -29,10 +28,14 @@ var unspecified = anyOf(
 	// MySQL misses NULL in a column that is not text, finds a JSON string equal to a BIGINT, has
 	// the time -00:00:00, and stops at the T of a time. MariaDB follows other rules there.
 	`(IS_IPV.|JSON_VALID)\((ok|[niufvd]|ts|us)\).*LIMIT`, `'\$\[1\]'\) = [iu] .*LIMIT`,
-	`CAST\((-0.3e0|v) AS TIME\)`, `TIMEDIFF.*'2021-01-03T`,
+	`CAST\((-0.3e0|v) AS TIME\)`, `(TIMEDIFF|ADDTIME|SUBTIME|TIMESTAMP\('2024-12-30',).*'2021-01-03T`,
 	// A TIME gets the current date, which a recording can't have.
 	`^SELECT ((\w*(YEAR|QUARTER|MONTH|DAY|WEEK|DATE|TIMESTAMP)\w*|CONVERT_TZ)\(|EXTRACT\([YQW]).*'-25:34:56'`,
 	`'-25:34:56' AS TIME\)(.* AS DATE| \+ INTERVAL 1 (DAY|WEEK|MONTH|QUARTER|YEAR))`, `(id, (d|ts|us)\)|WHERE (d|ts|us) >=).*'-25:34:56'`,
+	// MySQL fails as this database does, and only MariaDB answers.
+	`JSON_QUOTE\((x'|b\))|x'\w+' \+ 18446744073709551615|1e300 AS FLOAT`,
 	// JSON has only one type of number here, so 100.0 is written as 100.
-	`JSON_VALUE\('1e2', '\$\[0`,
+	`JSON_VALUE\('1e2', '\$\[0|JSON_PRETTY\('1e2'`,
+	// MySQL sums times exactly, but distinct times as floats.
+	`(SUM|AVG)\(DISTINCT us`,
 )

@@ -75,6 +75,9 @@ func (t translator) unary(e *ast.UnaryExpr) ast.Expr {
 	case "!":
 		return not(t.condition(e.Expr))
 	default: // BINARY, or a character set such as _utf8mb4
+		if collated, ok := e.Expr.(*ast.CollateExpr); ok && operator[0] == '_' {
+			return &ast.CollateExpr{Expr: t.unary(&ast.UnaryExpr{Operator: operator, Expr: collated.Expr}), Collation: collated.Collation}
+		}
 		return inCharset(cast(t.expr(e.Expr), "binary", -1, 0), strings.TrimPrefix(operator, "_"), -1)
 	}
 }

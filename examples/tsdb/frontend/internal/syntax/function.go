@@ -93,7 +93,9 @@ func (t translator) scalar(name string, args ast.Exprs) ast.Expr {
 			name = "json_extract"
 		}
 		return cast(t.call(name, args[:2]...), typeName, -1, 0)
-	case expr.IsLeftToEngine(name) && (name != "rand" || len(args) == 0):
+	case name == "rand" && len(args) == 1: // RAND() keeps the engine from caching the result
+		return call(name, t.expr(args[0]), t.scalar(name, nil))
+	case expr.IsLeftToEngine(name):
 		f := &ast.FuncExpr{Name: ast.NewColIdent(name)}
 		for _, arg := range args {
 			f.Exprs = append(f.Exprs, &ast.AliasedExpr{Expr: t.expr(arg)})
