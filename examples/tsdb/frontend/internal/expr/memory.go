@@ -28,13 +28,7 @@ func workFactor(name string) int64 {
 
 // checkAllocations precedes a function of the engine. Some allocate far more than their arguments.
 func (c *Call) checkAllocations() {
-	switch {
-	case c.name == "json_pretty":
-		document, _, err := types.JSON.Convert(c.ctx, c.get(0))
-		if err == nil { // otherwise the function fails
-			c.reserve(16 * budget.Size(document))
-		}
-	case strings.HasSuffix(c.name, "fromwkb") && c.get(0) != nil:
+	if strings.HasSuffix(c.name, "fromwkb") && c.get(0) != nil {
 		if _, ok := skipGeometry([]byte(c.bytes(0)), 0); !ok {
 			c.fail(sql.ErrInvalidGISData.New(c.name))
 		}

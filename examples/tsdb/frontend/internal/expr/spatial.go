@@ -24,10 +24,10 @@ func spatial(c *Call) Value {
 		if !a.isGeometry || result == nil {
 			continue
 		}
-		switch srid, _, id, err := types.DeserializeEWKBHeader([]byte(c.bytes(i))); {
+		switch srid, _, _, err := types.DeserializeEWKBHeader([]byte(c.bytes(i))); {
 		case err != nil:
 			return c.fail(err)
-		case c.name == "st_distance" && id != types.WKBPointID && id != types.WKBMultiPointID && result != Value(0.0):
+		case c.name == "st_distance" && hasLines(toEngine(c.get(i), a.shape)) && result != Value(0.0):
 			return c.refuse("of other geometries than points", "compute it in the client")
 		case srid == types.GeoSpatialSRID && slices.Contains([]string{"st_x", "st_y", "st_length"}, c.name):
 			return c.refuse("of geographic coordinates", "use ST_SRID(…, 0) for a plane whose X is the longitude")
@@ -45,4 +45,15 @@ func spatial(c *Call) Value {
 		return v
 	}
 	return result
+}
+
+// hasLines reports whether a geometry has more than points. The engine measures only to vertices.
+func hasLines(geometry Value) bool {
+	switch g := geometry.(type) {
+	case types.Point, types.MultiPoint:
+		return false
+	case types.GeomColl:
+		return slices.ContainsFunc(g.Geoms, func(part types.GeometryValue) bool { return hasLines(part) })
+	}
+	return true
 }

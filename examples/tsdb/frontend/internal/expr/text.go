@@ -119,7 +119,7 @@ func padding(join func(s, pad string) string) definition {
 	return definition{"sis", firstText, func(c *Call) Value {
 		s, length, pad := c.text(0), c.int(1), c.text(2)
 		switch missing := length - characterCount(s); {
-		case length < 0:
+		case length < 0, length > maxTextLength/utf8.UTFMax && c.texts.kind == kindText:
 			return nil
 		case missing <= 0:
 			return substring(s, 1, length)

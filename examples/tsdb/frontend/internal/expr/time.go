@@ -171,6 +171,8 @@ func timeDifference(c *Call) Value {
 		return nil
 	case c.hasDate(0) != c.hasDate(1) || (c.args[0].kind == kindDate) != (c.args[1].kind == kindDate):
 		return nil
+	case c.args[0].isNumber() && !c.hasDate(0):
+		return round(timespan(c.duration(0)-c.duration(1)), c.result.scale)
 	case c.hasDate(0):
 		return timespan(c.datetime(0).Sub(c.datetime(1)))
 	}
