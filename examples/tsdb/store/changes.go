@@ -184,6 +184,11 @@ func forEachRow(ctx context.Context, tx *sql.Tx, statement string, args []any, f
 	if err != nil {
 		return err
 	}
+	return consumeRows(rows, fn)
+}
+
+// consumeRows calls fn with each row, and closes rows.
+func consumeRows(rows *sql.Rows, fn func(row []any) error) error {
 	defer func() { _ = rows.Close() }() // rows.Err reports any error
 	names, err := rows.Columns()
 	if err != nil {

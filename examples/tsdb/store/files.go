@@ -44,6 +44,8 @@ func defaultMaxOpen() int {
 // for concurrent reads.
 type sqliteFile struct {
 	writer, reader *sql.DB
+	// seeks has statements of reader.
+	seeks statementCache
 	// selectState and replaceState are nil until the first update. They are closed with writer.
 	selectState, replaceState *sql.Stmt
 	// tempStoreOnDisk is true while the writer connection keeps savepoint data on disk (temp_store

@@ -83,9 +83,24 @@ func (p *projection) decode(stored []any) (_ []any, err error) {
 	return p.row, nil
 }
 
-// scan runs a statement that selects p.selected, and calls fn with each decoded row. It reads from
-// the driver directly, because sql.Rows takes locks and converts values for each row.
-func (p *projection) scan(ctx context.Context, db *sql.DB, statement fragment, fn func(row []any) error) error {
+// scan runs a statement that selects p.selected, and calls fn with each decoded row.
+func (p *projection) scan(ctx context.Context, f *sqliteFile, statement fragment, fn func(row []any) error) error {
+	run := forEachRawRow
+	if statement.isCached {
+		run = f.seeks.forEachRow
+	}
+	return run(ctx, f.reader, statement, func(stored []any) error {
+		row, err := p.decode(stored)
+		if err != nil {
+			return err
+		}
+		return fn(row)
+	})
+}
+
+// forEachRawRow reads from the driver directly, because sql.Rows takes locks and converts values
+// for each row.
+func forEachRawRow(ctx context.Context, db *sql.DB, statement fragment, fn func(row []any) error) error {
 	conn, err := db.Conn(ctx)
 	if err != nil {
 		return err
@@ -101,7 +116,7 @@ func (p *projection) scan(ctx context.Context, db *sql.DB, statement fragment, f
 			return cmp.Or(ctx.Err(), err)
 		}
 		defer func() { _ = rows.Close() }() // Next reports any error
-		values, stored := make([]driver.Value, len(rows.Columns())), make([]any, len(p.selected))
+		values, stored := make([]driver.Value, len(rows.Columns())), make([]any, len(rows.Columns()))
 		for {
 			err := rows.Next(values)
 			if errors.Is(err, io.EOF) {
@@ -113,11 +128,7 @@ func (p *projection) scan(ctx context.Context, db *sql.DB, statement fragment, f
 			for i := range stored {
 				stored[i] = values[i]
 			}
-			row, err := p.decode(stored)
-			if err != nil {
-				return err
-			}
-			if err := fn(row); err != nil {
+			if err := fn(stored); err != nil {
 				return err
 			}
 		}

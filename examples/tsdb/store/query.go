@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 	"os"
@@ -105,9 +104,9 @@ func (r *Replica) executeQuery(ctx context.Context, q *tsdbpb.QueryRequest, a *r
 				return err
 			}
 			scan := reducingScan{plan: plan, units: r.units, work: work, yield: yield}
-			return scan.run(ctx, f.reader, statement, columns)
+			return scan.run(ctx, f, statement, columns)
 		}
-		return streamBatches(ctx, f.reader, statement, columns, yield)
+		return streamBatches(ctx, f, statement, columns, yield)
 	})
 }
 
@@ -182,9 +181,9 @@ func (r *Replica) walSize() int64 {
 	return info.Size()
 }
 
-func streamBatches(ctx context.Context, db *sql.DB, statement fragment, p *projection, yield func(*tsdbpb.RowBatch) error) error {
+func streamBatches(ctx context.Context, f *sqliteFile, statement fragment, p *projection, yield func(*tsdbpb.RowBatch) error) error {
 	b := batch.New(p.columns)
-	err := p.scan(ctx, db, statement, func(row []any) error {
+	err := p.scan(ctx, f, statement, func(row []any) error {
 		if err := b.Append(row); err != nil {
 			return fmt.Errorf("%w: a stored row doesn't fit the schema: %w", ErrDamaged, err)
 		}

@@ -102,7 +102,8 @@ func (k seek) seriesSQL() fragment {
 			break
 		}
 		hasList = hasList || len(values) > 1
-		lists = append(lists, fragment{"(SELECT DISTINCT column1 AS series_" + name + " FROM (VALUES " + strings.Repeat(",(?)", len(values))[1:] + "))", values})
+		list := fragment{text: strings.Repeat(",(?)", len(values))[1:], args: values}
+		lists = append(lists, compose("(SELECT DISTINCT column1 AS series_"+name+" FROM (VALUES %s))", list))
 		first += " AND " + name + " = series_" + name
 	}
 	lower, upper := []fragment{{text: "true"}}, []fragment{{text: first}}

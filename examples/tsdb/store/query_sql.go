@@ -29,6 +29,8 @@ var operators = map[tsdbpb.Comparison]string{
 type fragment struct {
 	text string
 	args []any
+	// isCached is true for a whole statement that should stay prepared.
+	isCached bool
 }
 
 // compose replaces each %s in format by the next part.
@@ -89,6 +91,7 @@ func (t *table) querySQL(q *tsdbpb.QueryRequest) (fragment, *projection, error) 
 	if ends != nil {
 		if seek := s.seekSQL(ends); len(seek.args) <= maxFilterValues {
 			statement = seek
+			statement.isCached = len(seek.text) <= maxCachedStatementBytes
 		}
 	}
 	if order != nil {
@@ -127,7 +130,7 @@ func (t *table) newSelection(q *tsdbpb.QueryRequest) (*selection, error) {
 		if err != nil {
 			return nil, err
 		}
-		s.conditions, count = append(s.conditions, condition{i, f.GetComparison(), fragment{test, values}}), count+len(values)
+		s.conditions, count = append(s.conditions, condition{i, f.GetComparison(), fragment{text: test, args: values}}), count+len(values)
 	}
 	if count > maxFilterValues {
 		return nil, metasrv.InvalidArgument("filters", "have %d values, at most %d are allowed", count, maxFilterValues)

@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"database/sql"
 	"fmt"
 
 	"github.com/metasrv/metasrv/client"
@@ -27,7 +26,7 @@ type reducingScan struct {
 }
 
 // run executes the statement, which selects the plan's columns.
-func (s *reducingScan) run(ctx context.Context, db *sql.DB, statement fragment, p *projection) error {
+func (s *reducingScan) run(ctx context.Context, f *sqliteFile, statement fragment, p *projection) error {
 	reducer, row := s.plan.NewReducer(), query.Row{Values: make([]partition.Value, len(p.columns))}
 	rows, bytes := 0, 0
 	countLoad := func() { // the load follows the input, however small the result is
@@ -36,7 +35,7 @@ func (s *reducingScan) run(ctx context.Context, db *sql.DB, statement fragment, 
 		}
 		rows, bytes = 0, 0
 	}
-	err := p.scan(ctx, db, statement, func(values []any) error {
+	err := p.scan(ctx, f, statement, func(values []any) error {
 		for i, c := range p.columns {
 			row.Values[i] = batch.ToTyped(c.GetType(), values[i])
 			if values[i] != nil && row.Values[i].Type() != c.GetType() {

@@ -22,7 +22,7 @@ func (r *Replica) SampleRows(ctx context.Context, names []string, limit int) (sa
 		}
 		// SQLite keeps only the best limit rows while it sorts.
 		statement.text += fmt.Sprint(" ORDER BY random() LIMIT ", limit)
-		return p.scan(ctx, f.reader, statement, func(row []any) error {
+		return p.scan(ctx, f, statement, func(row []any) error {
 			key := make([]partition.Value, len(row))
 			for i, c := range p.columns {
 				key[i] = batch.ToTyped(c.GetType(), row[i])
