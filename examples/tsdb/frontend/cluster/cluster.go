@@ -86,6 +86,8 @@ type Cluster struct {
 	// metasrvSuspectUntil is the time, in Unix nanoseconds, until which scans use a short timeout
 	// for route requests. It is set when metasrv fails to respond.
 	metasrvSuspectUntil atomic.Int64
+	// firstUpgradeRefusal is when a new table was first refused with NeedsUpgrade, or nil.
+	firstUpgradeRefusal atomic.Pointer[time.Time]
 	// backgroundCtx is the context for background work. Close cancels it.
 	backgroundCtx    context.Context
 	cancelBackground context.CancelFunc

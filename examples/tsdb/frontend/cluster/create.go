@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/metasrv/metasrv"
 	tableschema "github.com/metasrv/metasrv/catalog/schema"
@@ -35,10 +36,23 @@ func (c *Cluster) CreateTable(ctx context.Context, t *NewTable) error {
 	request := &metasrvpb.CreateRequest{
 		TableName: tableNameProto(t.Name), PartitionRule: t.Rule, Schema: t.Schema, Replicas: t.Replicas, MinInSyncReplicas: t.MinInSyncReplicas,
 	}
-	if err := c.kit.CreateTableWithOptions(ctx, request, create, options); err != nil {
-		return fmt.Errorf("create table %s: %w", t.Name, toReadableError(err))
+	for attempt := 1; ; attempt++ {
+		err := c.kit.CreateTableWithOptions(ctx, request, create, options)
+		if err == nil {
+			return nil
+		}
+		if !NeedsUpgrade(err) || !c.mayBeStarting() || sleepBeforeRetry(ctx, attempt) != nil {
+			return fmt.Errorf("create table %s: %w", t.Name, toReadableError(err))
+		}
 	}
-	return nil
+}
+
+// mayBeStarting reports whether a refusal may come from a new cluster, which has yet to raise its
+// version and to record the abilities of its nodes. Points would then get a plain table for good.
+func (c *Cluster) mayBeStarting() bool {
+	const startTimeout = 5 * time.Second
+	c.firstUpgradeRefusal.CompareAndSwap(nil, new(time.Now()))
+	return time.Since(*c.firstUpgradeRefusal.Load()) < startTimeout
 }
 
 // createRegionRequest converts the kit's request to the one that datanodes of all releases know.

@@ -243,7 +243,7 @@ func (b *fixture) withShortTimeout(t *testing.T, table *cluster.Table) *cluster.
 	return c
 }
 
-func startFakeDatanode(t *testing.T, c *client.Client, id uint64) *fakeDatanode {
+func startFakeDatanode(t *testing.T, c *client.Client, id uint64, abilities ...metasrvpb.Ability) *fakeDatanode {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -251,9 +251,14 @@ func startFakeDatanode(t *testing.T, c *client.Client, id uint64) *fakeDatanode 
 	}
 	s := &fakeDatanode{}
 	registered := make(chan struct{}, 1)
+	var keeper *client.RegionKeeper
+	if len(abilities) > 0 { // they need leases
+		keeper = client.NewRegionKeeper()
+	}
 	s.task = client.NewHeartbeatTask(c, client.HeartbeatConfig{
+		Keeper:       keeper,
 		Peer:         &metasrvpb.Peer{Id: id, Addr: listener.Addr().String()},
-		NodeInfo:     &metasrvpb.NodeInfo{Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, StorageUuid: "script"},
+		NodeInfo:     &metasrvpb.NodeInfo{Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, StorageUuid: "script", Abilities: abilities},
 		OnRegistered: func(uint64) { registered <- struct{}{} },
 	})
 	g := grpc.NewServer()

@@ -35,7 +35,7 @@ type RowBatch struct {
 	Merge bool `protobuf:"varint,4,opt,name=merge,proto3" json:"merge,omitempty"`
 	// Only in a log record without rows: it deletes the rows whose time index is earlier than this.
 	ExpireBefore *int64 `protobuf:"fixed64,5,opt,name=expire_before,json=expireBefore,proto3,oneof" json:"expire_before,omitempty"`
-	// With expire_before: delete only this many rows of each segment, by time and key. 0: all of them.
+	// With expire_before: delete only this many rows of each segment, oldest first. 0: all of them.
 	// Release 04c172bf ignores it, and so deletes the rows of the following records early.
 	ExpireLimit   uint32 `protobuf:"varint,6,opt,name=expire_limit,json=expireLimit,proto3" json:"expire_limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -117,7 +117,7 @@ func (x *RowBatch) GetExpireLimit() uint32 {
 // AggregateStates has the partial results of one aggregate, one for each row of a batch.
 type AggregateStates struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Number of values that are not NULL.
+	// Number of values that are not NULL. For a minimum or maximum, only whether it is 0 is exact.
 	Counts []int64 `protobuf:"varint,1,rep,packed,name=counts,proto3" json:"counts,omitempty"`
 	// The minimum, maximum or sum. A sum of integers is an INT64. Not set for a count.
 	Values *ColumnValues `protobuf:"bytes,2,opt,name=values,proto3" json:"values,omitempty"`
