@@ -55,7 +55,7 @@ func withSetup(data [][]setup.SetupScript, lists ...[]queries.QueryTest) []strin
 
 // serverPattern matches the statements that depend on the server, on the clock or on chance.
 var serverPattern = regexp.MustCompile(`(?i)@@|; |\b(information_schema|mysql\.|global|persist|outfile|dumpfile|current_\w+|utc_\w+)|` +
-	`\b(now|curdate|curtime|sysdate|uuid|rand|sleep|user|version|connection_id|database|schema|last_insert_id|row_count|found_rows|\w+_lock)\(`)
+	`\b(now|curdate|curtime|sysdate|uuid|rand|sleep|user|\w*version|connection_id|database|schema|last_insert_id|row_count|found_rows|\w+_lock)\(`)
 
 // deviationPattern matches the queries for which MySQL's answer is no reference. MySQL prints PI()
 // with six digits, stops at the T of a time, compresses with another library, and needs a component

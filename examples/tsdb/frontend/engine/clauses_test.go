@@ -30,6 +30,8 @@ func TestClauses(t *testing.T) {
 		{"SELECT x FROM m, JSON_TABLE(JSON_ARRAY(id), '$[0]' COLUMNS (x INT PATH '$')) j ORDER BY x", "1\n2\n3"},
 		{"SHOW TABLES WHERE 1 IN (SELECT id FROM m)", "m"},
 		{"SHOW TABLES WHERE 4 IN (SELECT id FROM m)", ""},
+		{`SELECT COUNT(i), COUNT(f), COUNT(j) FROM JSON_TABLE('[null, "2.5", "", 300, 7]', '$[*]'
+			COLUMNS (i TINYINT PATH '$', f DOUBLE PATH '$', j JSON PATH '$')) t`, "1|4|4"},
 		{"SELECT SUM(r = s) FROM (SELECT RAND() AS r, (SELECT r) AS s FROM m) x", "3"},
 		{"SELECT COUNT(*) FROM (SELECT RAND() AS r FROM m a, m b, m c HAVING r > 0.5) x WHERE r <= 0.5", "0"},
 		{"SELECT COUNT(*) - COUNT(DISTINCT r) FROM (SELECT FLOOR(RAND() * 20) AS r FROM m a, m b, m c GROUP BY 1) x", "0"},

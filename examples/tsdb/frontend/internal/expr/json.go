@@ -17,6 +17,9 @@ import (
 	"github.com/shopspring/decimal"
 )
 
+// jsonBytesPrefix starts a binary string in a document.
+const jsonBytesPrefix = "base64:type15:"
+
 // toJSON returns v as a JSON value. Text becomes a JSON string, and a number keeps its Go type.
 func toJSON(v Value, from shape) (Value, error) {
 	if document, ok := v.(sql.JSONWrapper); ok {
@@ -29,7 +32,7 @@ func toJSON(v Value, from shape) (Value, error) {
 	case from.isGeometry:
 		return nil, Refuse("a geometry in JSON", "use ST_AsGeoJSON")
 	case from.kind == kindBytes:
-		return asDocument("base64:type15:" + base64.StdEncoding.EncodeToString([]byte(v.(string)))), nil
+		return asDocument(jsonBytesPrefix + base64.StdEncoding.EncodeToString([]byte(v.(string)))), nil
 	case from.isNumber():
 		return asDocument(v), nil
 	case from.isTemporal():

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/dolthub/go-mysql-server/sql/types"
 )
@@ -72,7 +73,11 @@ func jsonType(c *Call) Value {
 	if cast, ok := c.args[0].source.(*Call); ok && cast.name == "as json" && cast.args[0].isTemporal() {
 		return cast.args[0].String() // a document keeps a time as a string
 	}
-	return jsonTypeOf(c.document(0))
+	document := c.document(0)
+	if text, ok := document.(string); ok && c.args[0].kind == kindJSON && strings.HasPrefix(text, jsonBytesPrefix) {
+		return "BLOB"
+	}
+	return jsonTypeOf(document)
 }
 
 func jsonUnquote(c *Call) Value {

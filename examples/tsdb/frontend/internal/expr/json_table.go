@@ -1,7 +1,9 @@
 package expr
 
 import (
+	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/dolthub/go-mysql-server/sql"
 	"github.com/dolthub/go-mysql-server/sql/expression"
@@ -121,7 +123,7 @@ func defaultCell(ctx *sql.Context, e sql.Expression, t sql.Type) (Value, error) 
 
 // asCell converts a member of a document to the type of its column.
 func asCell(ctx *sql.Context, member Value, t sql.Type) (Value, error) {
-	if types.IsJSON(t) {
+	if types.IsJSON(t) && member != nil {
 		return toEngine(asDocument(member), jsonShape), nil
 	}
 	switch v := member.(type) {
@@ -130,6 +132,12 @@ func asCell(ctx *sql.Context, member Value, t sql.Type) (Value, error) {
 	case types.JsonArray, types.JsonObject:
 		return nil, mysql.NewSQLError(erWrongJSONTableValue, "2203F", "Can't store an array or an object in a scalar column of JSON_TABLE")
 	case string:
+		if types.IsInteger(t) && strings.ContainsAny(v, ".eE") {
+			return nil, incorrectValue(kindInt, v)
+		}
+		if types.IsFloat(t) {
+			v = cmp.Or(v, "0")
+		}
 		return stored(ctx, expression.NewLiteral(v, types.LongText), t)
 	}
 	return stored(ctx, expression.NewLiteral(asDocument(member), types.JSON), t)

@@ -102,6 +102,9 @@ func (t *regexpTranslator) set(first string, depth int) string {
 	var conditions, classes []string
 	isAfterClass := false
 	for characters, operator := []byte(first), ""; t.err == nil; {
+		if len(t.tokens) > 0 && t.tokens[0] >= `\1` && t.tokens[0] <= `\9` {
+			t.tokens[0] = t.tokens[0][1:] // in a set, it is the digit
+		}
 		token := t.next(depth)
 		if class := t.class(token, depth); class != "" {
 			classes, isAfterClass = append(classes, class), true
