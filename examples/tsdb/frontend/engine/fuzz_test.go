@@ -42,8 +42,8 @@ func FuzzStatement(f *testing.F) {
 	})
 }
 
-// FuzzTableOptions checks that a table with any comment and partitions is refused, or can be created
-// again from SHOW CREATE TABLE.
+// FuzzTableOptions checks that a table with any comment and partitions is refused, or can be
+// created again from SHOW CREATE TABLE.
 func FuzzTableOptions(f *testing.F) {
 	f.Add("ttl=1d12h, time_index=ts", "ON COLUMNS (a, b) (a < 10, a >= 10 AND b < 'm', 10 <= a AND (b = 'm' OR b > 'm'))")
 	f.Add("replicas=1 max_wcu_per_second=10", "BY RANGE COLUMNS (a, b) (PARTITION p VALUES LESS THAN (-1, 'm'), PARTITION q VALUES LESS THAN (MAXVALUE))")

@@ -21,8 +21,9 @@ import (
 // headerBytes is the size of a packet's header: three bytes of length, and the sequence number.
 const headerBytes = 4
 
-// gate reads the commands of a connection, and passes on those within the limits. A handler would be
-// too late: the protocol library first buffers a command of any size, and parses a prepared statement.
+// gate reads the commands of a connection, and passes on those within the limits. A handler would
+// be too late: the protocol library first buffers a command of any size, and parses a prepared
+// statement.
 type gate struct {
 	conn     *mysql.Conn
 	limits   StatementLimits
@@ -173,8 +174,8 @@ func privateField(c *mysql.Conn, name string) reflect.Value {
 	return reflect.ValueOf(c).Elem().FieldByName(name)
 }
 
-// newGatedListener returns a listener that puts each connection behind its gate at the login. That is
-// the only callback between the switch to TLS and the first command.
+// newGatedListener returns a listener that puts each connection behind its gate at the login. That
+// is the only callback between the switch to TLS and the first command.
 func newGatedListener(c server.Config, l mysql.ListenerConfig, events server.ServerEventListener) (server.ProtocolListener, error) {
 	l.AuthServer = gatingAuthServer{l.AuthServer}
 	return server.MySQLProtocolListenerFactory(c, l, events)

@@ -49,6 +49,7 @@ func TestSizeAndDepthLimits(t *testing.T) {
 		t.Errorf("a long parameter: %v", err)
 	}
 	for _, text := range []string{
+		nest("NOT ", "7", "", 400), nest("NOT ", "0", "", 401),
 		nest("", "1", "*1", 490), "7 IN (" + series("%[1]d", 5000, ",") + ")", series("7 = %[1]d", 5000, " OR "),
 		"'" + strings.Repeat("(''+", 600) + "' > '' -- one\r\n", "@@max_allowed_packet = 1048576", "CONNECTION_ID() = " + connection,
 	} {

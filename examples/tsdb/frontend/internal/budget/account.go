@@ -48,8 +48,8 @@ func accountOf(ctx context.Context) *Account {
 	return nil
 }
 
-// Use reports that the statement of ctx has produced bytes. It returns an error if the statement must
-// end, because memory is short or ctx is done.
+// Use reports that the statement of ctx has produced bytes. It returns an error if the statement
+// must end, because memory is short or ctx is done.
 func Use(ctx context.Context, bytes int64) error {
 	a := accountOf(ctx)
 	if a == nil || a.produced.Add(bytes)%step >= bytes {
@@ -70,8 +70,8 @@ func Reserve(ctx context.Context, bytes int64) error {
 	return nil
 }
 
-// Reserve precedes work that allocates bytes without a call of Use. It returns an error if they don't
-// fit. Other statements leave room for the largest reservation until Release.
+// Reserve precedes work that allocates bytes without a call of Use. It returns an error if they
+// don't fit. Other statements leave room for the largest reservation until Release.
 func (a *Account) Reserve(bytes int64) error {
 	if bytes < step {
 		return nil
@@ -111,8 +111,8 @@ func (a *Account) Release() {
 	a.Sent()
 }
 
-// Keep sets the size of something that outlasts its statement. 0 removes it. All connections together
-// may keep a quarter of the budget.
+// Keep sets the size of something that outlasts its statement. 0 removes it. All connections
+// together may keep a quarter of the budget.
 func (a *Account) Keep(name string, bytes int64) error {
 	more := bytes - a.kept[name]
 	if more > 0 && a.keptBytes+more > minKeptBytes && a.budget.kept.Load()+more > a.budget.limit()/4 {

@@ -41,8 +41,8 @@ func New(limit int64) *Budget {
 	return b
 }
 
-// usable returns the bytes that the heap may have. RLIMIT_DATA can change at any time. It also counts
-// the stacks of threads, and pages that the heap has returned to the system.
+// usable returns the bytes that the heap may have. RLIMIT_DATA can change at any time. It also
+// counts the stacks of threads, and pages that the heap has returned to the system.
 func (b *Budget) usable() int64 {
 	var data syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_DATA, &data); err != nil {

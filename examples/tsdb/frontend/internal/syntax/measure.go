@@ -6,15 +6,15 @@ import (
 	"strings"
 )
 
-// The depth that a token adds, in twentieths of a level. A chain of ORs becomes a balanced tree after
-// parsing.
+// The depth that a token adds, in twentieths of a level. A chain of ORs becomes a balanced tree
+// after parsing.
 const (
 	orDepth    = 1
 	levelDepth = 20
 )
 
-// tableLevels is what a join, a set operation or a WITH query counts. The time to plan a chain of them
-// is at least quadratic.
+// tableLevels is what a join, a set operation or a WITH query counts. The time to plan a chain of
+// them is at least quadratic.
 const tableLevels = 50
 
 // The bytes that parsing and planning need.
@@ -61,8 +61,8 @@ func (g *group) enclose(inner *group) {
 	}
 }
 
-// typings estimates how often the engine derives the type of the innermost subquery. It does so twice
-// for each enclosing select list, and four times for an operand. Each time counts as a level.
+// typings estimates how often the engine derives the type of the innermost subquery. It does so
+// twice for each enclosing select list, and four times for an operand. Each time counts as a level.
 func (g *group) typings() int {
 	if g.clause == "" {
 		return g.otherTypings
@@ -103,8 +103,8 @@ func (g *group) add(token string) {
 	g.maxOperators, g.maxTerms = max(g.maxOperators, g.operators), max(g.maxTerms, g.terms)
 }
 
-// Measure returns the cost of text without recursion. The parser and even its tokenizer recurse, and
-// a stack overflow ends the process. Measure may stop early at a depth above maxDepth.
+// Measure returns the cost of text without recursion. The parser and even its tokenizer recurse,
+// and a stack overflow ends the process. Measure may stop early at a depth above maxDepth.
 func Measure(text string, maxDepth int) (c Cost) {
 	open := make([]group, 1, 8)
 	levels := 0

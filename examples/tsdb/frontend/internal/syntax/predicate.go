@@ -26,6 +26,9 @@ func (t translator) predicate(e ast.Expr) ast.Expr {
 	case *ast.XorExpr:
 		return t.call("xor", e.Left, e.Right)
 	case *ast.NotExpr:
+		if inner, ok := e.Expr.(*ast.NotExpr); ok && is[*ast.NotExpr](inner.Expr) {
+			return t.predicate(inner.Expr) // the engine needs quadratic time for a chain
+		}
 		return not(t.condition(e.Expr))
 	case *ast.ExistsExpr:
 		return &ast.ExistsExpr{Subquery: t.subquery(e.Subquery)}
