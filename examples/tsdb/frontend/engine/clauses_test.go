@@ -14,7 +14,7 @@ func serveSeries(t *testing.T) *sql.DB {
 	return db
 }
 
-// TestClauses checks SQL that the random queries lack, mostly because MariaDB is no reference for it.
+// TestClauses checks SQL that the random queries lack. MariaDB is no reference for most of it.
 func TestClauses(t *testing.T) {
 	checkResults(t, serveSeries(t), []queryCase{
 		{"SELECT FIRST(v), LAST(v), FIRST(id), LAST(host) FROM m", "7|3|1|b"},

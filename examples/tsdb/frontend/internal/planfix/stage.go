@@ -83,7 +83,7 @@ func (s *stage) keep(e sql.Expression) {
 }
 
 // takesAnyRow reports whether any row of a group may give the value of e, as in MariaDB. That is so
-// for a sort key, and for the one column from which a key is computed, such as the time of a bucket.
+// for a sort key, and for the one column from which a key is computed, such as a bucket's time.
 func (s *stage) takesAnyRow(e sql.Expression) bool {
 	used := usedColumns([]sql.Expression{e})
 	return s.isSorting || used.Len() == 1 && slices.ContainsFunc(s.keys, func(key sql.Expression) bool {

@@ -93,7 +93,7 @@ func (n selectNames) key(e ast.Expr, rule aliasRule) ast.Expr {
 	return n.using(n.columnFirst).expr(e)
 }
 
-// withAliases makes aliases visible to the subqueries in operands. The engine shows an alias only to
+// withAliases makes aliases visible to subqueries in operands. The engine shows an alias only to
 // the later items of a select list, so the clauses become such an item.
 func (n selectNames) withAliases(clauses ast.Expr, operands ast.Exprs) ast.Expr {
 	carrier, seen := &ast.Select{}, map[string]bool{}
