@@ -54,7 +54,7 @@ func (j *journal) recordAcks(at time.Time, r *store.Replica, epoch uint64, seqs 
 	var lines strings.Builder
 	for i, w := range writes {
 		if seqs[i] == 0 {
-			continue // it has its position in the log of a region that this one replaces
+			continue // it is refused, or is in the log of a region that this one replaces
 		}
 		fmt.Fprintf(&lines, "ack %d %d %d %d %d %x\n", uint64(r.Region()), uint64(r.ID()), epoch, seqs[i], at.UnixNano(), w.ID)
 	}

@@ -48,12 +48,14 @@ func (s *Service) Write(ctx context.Context, request *tsdbpb.WriteRequest) (*tsd
 	if refusal != nil {
 		return nil, toStatus(withRouteVersion(refusal, r))
 	}
-	repeated, err := s.region(r).write(ctx, store.Write{ID: request.GetWriteId(), EarlierIDs: request.GetEarlierWriteIds(), Rows: request.GetRows()})
+	response, err := s.region(r).write(ctx, store.Write{
+		ID: request.GetWriteId(), EarlierIDs: request.GetEarlierWriteIds(), Rows: request.GetRows(), Guard: request.GetGuard(),
+	})
 	if err != nil {
 		return nil, toStatus(withRouteVersion(err, r))
 	}
 	s.recordWrittenKeys(r.Region(), request.GetRows())
-	return &tsdbpb.WriteResponse{RepeatedWrite: repeated}, nil
+	return response, nil
 }
 
 // Replicate stores log records sent by the region leader, in a single transaction.

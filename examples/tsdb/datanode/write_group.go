@@ -14,6 +14,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	kit "github.com/metasrv/metasrv/client/datanode"
+	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	"github.com/metasrv/metasrv/examples/tsdb/routing"
 	"github.com/metasrv/metasrv/examples/tsdb/store"
 )
@@ -36,25 +37,25 @@ type pendingWrite struct {
 }
 
 type writeResult struct {
-	repeated bool
+	response *tsdbpb.WriteResponse
 	err      error
 	stages   writeStageTimes
 }
 
 // write queues w and waits until all in-sync replicas have stored it. If ctx is done first, the
 // outcome is unknown.
-func (g *region) write(ctx context.Context, w store.Write) (repeated bool, err error) {
+func (g *region) write(ctx context.Context, w store.Write) (*tsdbpb.WriteResponse, error) {
 	enqueuedAt := time.Now()
 	p := &pendingWrite{callerDone: ctx.Done(), write: w, size: proto.Size(w.Rows), done: make(chan writeResult, 1)}
 	if err := g.enqueue(p); err != nil {
-		return false, err
+		return nil, err
 	}
 	select {
 	case o := <-p.done:
 		o.stages.recordSpans(ctx, enqueuedAt)
-		return o.repeated, o.err
+		return o.response, o.err
 	case <-ctx.Done():
-		return false, ctx.Err()
+		return nil, ctx.Err()
 	}
 }
 
@@ -118,7 +119,11 @@ func (g *region) drainWriteQueue() {
 			g.recordGroupDuration(group, took)
 		}
 		for i, p := range group {
-			p.done <- writeResult{repeated: err == nil && out.Seqs[i] <= out.Previous.Seq, err: err, stages: reached}
+			result := writeResult{err: err, stages: reached}
+			if err == nil {
+				result.response = &tsdbpb.WriteResponse{ConflictingRows: out.Conflicts[i], RepeatedWrite: out.Conflicts[i] == nil && out.Seqs[i] <= out.Previous.Seq}
+			}
+			p.done <- result
 		}
 	}
 }

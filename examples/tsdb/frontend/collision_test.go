@@ -3,10 +3,14 @@ package frontend_test
 import (
 	"fmt"
 	"net/http"
+	"regexp"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
+	"time"
+
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/points"
 )
 
 // TestPointsThatShareAKey sends two points that InfluxDB keeps apart, in both orders, and in one or
@@ -42,19 +46,79 @@ func TestPointsThatShareAKey(t *testing.T) {
 	s.writeLines("m1,host=a,core=0 v=7 5")
 	s.expect("SELECT v FROM m1 WHERE core = '0'", "7")
 
-	s.exec("CREATE TABLE timeless (host VARCHAR(9) PRIMARY KEY, ts DATETIME, v DOUBLE)")
-	for _, format := range []string{"m1,host=b,core=%d v=1 5", "timeless,host=b v=1 %d"} {
+	s.writeLines("m1,host=c,core=0 v=1 5")
+	s.refuseLine(1, `m1,host=c core="0",v=2 5`)
+}
+
+// refuseLine sends lines, of which only the line with the given number must collide.
+func (s *system) refuseLine(number int, lines ...string) {
+	s.t.Helper()
+	want := regexp.MustCompile(fmt.Sprintf("partial write: line %d: the point would overwrite .*merge_mode=last_row' dropped=1", number))
+	if status, text := s.post("", strings.Join(lines, "\n")); status != http.StatusBadRequest || !want.MatchString(text) {
+		s.t.Errorf("%q: %d %s", lines[number-1], status, text)
+	}
+}
+
+func TestLastRowIsNotChecked(t *testing.T) {
+	s := start(t, 1)
+	s.exec("CREATE TABLE state (host VARCHAR(9) PRIMARY KEY, ts DATETIME, v DOUBLE) COMMENT 'merge_mode=last_row'")
+	s.writeLines("state,host=a v=1 1", "state,host=a v=2 2")
+	s.writeLines("STATE,host=a v=3 3")
+	s.expect("SELECT v FROM state", "3")
+
+	s.writeLines("cpu v=1 1")
+	s.refuseLine(2, "cpu v=2 2", "CPU v=3 1", "state,host=a v=4 4")
+	s.exec("ALTER TABLE cpu COMMENT 'merge_mode=last_row'")
+	s.writeLines("CPU v=3 1")
+	s.expect("SELECT v FROM cpu ORDER BY ts", "3\n2")
+}
+
+// Of concurrent points with one key, exactly one is acknowledged and stored. So are all other lines.
+func TestFrontendsRaceForAKey(t *testing.T) {
+	s := start(t, 2)
+	other := *s
+	other.frontendNumber++
+	other.startFrontend()
+	for n, c := range []struct{ definition, line string }{
+		{"(host, ts)) COMMENT 'replicas=2'", ",core=# v=# 5"},
+		{"(host, ts)) COMMENT 'merge_mode=last_non_null' PARTITION BY KEY (host) PARTITIONS 2", ",core=# v=# 5"},
+		{"(host))", " v=# #"},
+	} {
+		table := fmt.Sprint("m", n)
+		s.exec("CREATE TABLE " + table + " (host VARCHAR(9), ts DATETIME, core VARCHAR(9), v DOUBLE, PRIMARY KEY " + c.definition)
 		var clients sync.WaitGroup
-		var acknowledged atomic.Int32
-		for i := range 8 {
+		acknowledged := make(chan string, 8)
+		for i := range cap(acknowledged) {
 			clients.Go(func() {
-				if status, _ := s.post("", fmt.Sprintf(format, i)); status == http.StatusNoContent {
-					acknowledged.Add(1)
+				body := strings.ReplaceAll(table+",host=own# v=1 5\n"+table+",host=shared"+c.line, "#", fmt.Sprint(i))
+				if status, _ := []*system{s, &other}[i%2].post("", body); status == http.StatusNoContent {
+					acknowledged <- fmt.Sprint(i)
 				}
 			})
 		}
-		if clients.Wait(); acknowledged.Load() != 1 {
-			t.Errorf("%s: %d concurrent points with one key are acknowledged", format, acknowledged.Load())
+		if clients.Wait(); len(acknowledged) != 1 {
+			t.Fatalf("%s: %d points with one key are acknowledged", c.definition, len(acknowledged))
 		}
+		s.expect("SELECT v FROM "+table+" WHERE host = 'shared'", <-acknowledged)
+		s.expect("SELECT COUNT(*) FROM "+table, "9")
+	}
+}
+
+// A frontend that doesn't watch routes never learns of the option that another frontend sets.
+func TestOutdatedFrontendOverwritesNoPoint(t *testing.T) {
+	s := start(t, 1)
+	tables := cluster.New(cluster.Config{Client: s.client})
+	defer func() { _ = tables.Close() }()
+	for table, line := range map[string]string{"tag": "tag,core=0 v=1 5", "letter": "letter V=1 5"} {
+		s.exec("CREATE TABLE " + table + " (ts DATETIME PRIMARY KEY, core VARCHAR(9), v DOUBLE)")
+		if _, err := tables.Table(t.Context(), tables.Name("public", table)); err != nil {
+			t.Fatal(err)
+		}
+		s.writeLines(line)
+		point := points.Point{Table: table, Time: time.Unix(0, 5), Values: []points.Value{{Name: "v", Value: 2.0}}}
+		if result, err := (points.Writer{Store: tables}).Write(t.Context(), "public", []points.Point{point}); err != nil || len(result.Refused) != 1 {
+			t.Errorf("after %q: %v, %v", line, result, err)
+		}
+		s.expect("SELECT v FROM "+table, "1")
 	}
 }

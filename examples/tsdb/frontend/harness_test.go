@@ -76,6 +76,8 @@ type system struct {
 	defaultTimes bool
 	// dirs, if set, has the data folders of the first datanodes.
 	dirs []string
+	// frontendNumber tells apart frontends that run at the same time.
+	frontendNumber metasrv.NodeID
 	// stopFrontend stops the frontend, so that startFrontend can start another one.
 	stopFrontend func()
 	// heartbeatInterval replaces the short interval of the tests, unless it is 0.
@@ -231,7 +233,7 @@ func (s *system) startFrontend() {
 	own := s.clientConfig("frontend", "frontend")
 	go func() {
 		r.done <- frontend.Run(ctx, frontend.Config{
-			NodeID: 101, MySQLListen: "127.0.0.1:0", HTTPListen: "127.0.0.1:0", Timeout: cmp.Or(s.timeout, waitLimit),
+			NodeID: frontend.DefaultNodeID + s.frontendNumber, MySQLListen: "127.0.0.1:0", HTTPListen: "127.0.0.1:0", Timeout: cmp.Or(s.timeout, waitLimit),
 			Metasrv: []string{s.metasrv.GRPCAddr()}, Logger: logger(), Zone: s.zone,
 			Client: own, AllowPlaintext: s.allowPlaintext && s.files != nil,
 			OnListen: func(mysqlAddr, httpAddr string) { listening <- [2]string{mysqlAddr, httpAddr} },

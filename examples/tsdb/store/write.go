@@ -22,6 +22,8 @@ type Write struct {
 	Rows *tsdbpb.RowBatch
 	// EarlierIDs are the ids of earlier requests that had all of these rows.
 	EarlierIDs [][]byte
+	// Guard, if not nil, limits the changes to stored rows.
+	Guard *tsdbpb.WriteGuard
 }
 
 // AppendResult is the result of Append.
@@ -33,6 +35,9 @@ type AppendResult struct {
 	Previous Position
 	// Records lists the newly stored writes in order, without duplicates.
 	Records []*tsdbpb.LogRecord
+	// Conflicts holds, for each input write, the rows that its guard refuses. A write with such rows
+	// stores nothing, and has the sequence number 0.
+	Conflicts [][]uint32
 }
 
 // Append atomically stores writes on the region leader, and assigns each new write the next
@@ -55,14 +60,14 @@ func (r *Replica) Append(ctx context.Context, epoch uint64, writes []Write, keep
 		s.Committed = max(s.Committed, min(committed, s.StoredSeq))
 		out = &AppendResult{Previous: s.LastPosition()}
 		for _, w := range writes {
-			seq, err := r.appendWrite(ctx, tx, s, w, keepInLog)
+			seq, conflicts, err := r.appendWrite(ctx, tx, s, w, keepInLog)
 			if err != nil {
 				return err
 			}
 			if seq > out.Previous.Seq+uint64(len(out.Records)) {
 				out.Records = append(out.Records, &tsdbpb.LogRecord{Seq: seq, Epoch: epoch, WriteId: w.ID, Rows: w.Rows})
 			}
-			out.Seqs = append(out.Seqs, seq)
+			out.Seqs, out.Conflicts = append(out.Seqs, seq), append(out.Conflicts, conflicts)
 		}
 		return nil
 	})
@@ -80,12 +85,15 @@ func (r *Replica) recordWriteLoad(records []*tsdbpb.LogRecord) {
 	}
 }
 
-func (r *Replica) appendWrite(ctx context.Context, tx *sql.Tx, s *State, w Write, keepInLog bool) (uint64, error) {
+func (r *Replica) appendWrite(ctx context.Context, tx *sql.Tx, s *State, w Write, keepInLog bool) (seq uint64, conflicts []uint32, err error) {
 	if seq, found, err := findWrite(ctx, tx, w); found || err != nil {
-		return seq, err
+		return seq, nil, err
+	}
+	if conflicts, err := r.table.Load().findConflicts(ctx, tx, w); len(conflicts) > 0 || err != nil {
+		return 0, conflicts, err
 	}
 	record := &tsdbpb.LogRecord{Seq: s.StoredSeq + 1, Epoch: s.LeaderEpoch, WriteId: w.ID, Rows: w.Rows}
-	return record.GetSeq(), r.storeRecord(ctx, tx, s, record, keepInLog, keepInLog)
+	return record.GetSeq(), nil, r.storeRecord(ctx, tx, s, record, keepInLog, keepInLog)
 }
 
 // storeRecord stores the next log record and advances s. If undoable is set, it also saves the rows

@@ -76,7 +76,6 @@ type Cluster struct {
 	// writes.
 	admission admissionController
 	memory    memoryBudget
-	keyLocks  keyLocks
 	schemas   schemaCache
 	// readGate and writeGate refuse statements for tables that are at their limits.
 	readGate, writeGate throttleGate

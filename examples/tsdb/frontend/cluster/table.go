@@ -48,8 +48,12 @@ type NewTable struct {
 type Insert struct {
 	Table *Table
 	Rows  [][]any
-	// Merge makes a NULL keep the value of the stored row. It needs Table.MergesPoints.
+	// Merge makes a NULL keep the value of the stored row. It needs a schema with a version.
 	Merge bool
+	// Guard, if not nil, limits the changes to stored rows. The rows must then have distinct keys, and
+	// an entry each in Conflicts. Write marks the refused rows there, and stores the others.
+	Guard     *tsdbpb.WriteGuard
+	Conflicts []bool
 	// sparse, if not nil, has the rows in place of Rows.
 	sparse *sparse.Rows
 }

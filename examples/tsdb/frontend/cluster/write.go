@@ -127,6 +127,8 @@ type tableWrite struct {
 	mayBeStored bool
 	// mayBeRefused means that the next request fails at the table's limit. Otherwise it waits.
 	mayBeRefused bool
+	// unstored has the other rows of a request with conflicts, which must be sent again.
+	unstored []int
 }
 
 func (c *Cluster) newTableWrites(inserts []Insert) (ws []*tableWrite, err error) {
@@ -164,6 +166,11 @@ func (w *tableWrite) writeRegion(ctx context.Context, g *client.WriteGroup, p *a
 		part.Rows = indexes
 		if err := w.writeChunk(ctx, &part, p, rows, newWriteID()); err != nil {
 			return err
+		}
+		if part.Rows, w.unstored = w.unstored, nil; len(part.Rows) > 0 {
+			if err := w.writeRegion(ctx, &part, p); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
@@ -296,14 +303,22 @@ func (w *tableWrite) send(ctx context.Context, g *client.WriteGroup, rows *tsdbp
 	}
 	ctx, done := w.c.cancelOnLeaderChange(ctx, g.Route, g.Region)
 	defer done()
-	request := &tsdbpb.WriteRequest{Route: routeProto(g.Route, g.Region, g.Endpoint), WriteId: id, EarlierWriteIds: w.earlierIDs, Rows: rows}
-	if _, err = node.Write(ctx, request); status.Code(err) == codes.InvalidArgument {
+	request := &tsdbpb.WriteRequest{Route: routeProto(g.Route, g.Region, g.Endpoint), WriteId: id, EarlierWriteIds: w.earlierIDs, Rows: rows, Guard: w.in.Guard}
+	response, err := node.Write(ctx, request)
+	if status.Code(err) == codes.InvalidArgument {
 		if request.Rows = batch.Dense(rows); request.Rows != rows { // the datanode may be of an earlier release
-			_, err = node.Write(ctx, request)
+			response, err = node.Write(ctx, request)
 		}
 	}
 	if err != nil && errors.Is(context.Cause(ctx), errLeaderChanged) {
 		return errLeaderChanged
+	}
+	if conflicts := response.GetConflictingRows(); len(conflicts) > 0 {
+		for at, row := range g.Rows {
+			if _, w.in.Conflicts[row] = slices.BinarySearch(conflicts, uint32(at)); !w.in.Conflicts[row] {
+				w.unstored = append(w.unstored, row)
+			}
+		}
 	}
 	return err
 }

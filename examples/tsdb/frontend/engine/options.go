@@ -72,7 +72,7 @@ func currentComment(t *cluster.Table) string {
 	}
 	comment = withOption(comment, ttlOptionPattern, tableschema.OptionTTL, ttl, expires)
 	comment = withLimits(comment, t.Schema.GetOptions())
-	return withOption(comment, mergeOptionPattern, cluster.OptionMergeMode, mode, t.MergesPoints())
+	return withOption(comment, mergeOptionPattern, cluster.OptionMergeMode, mode, t.Schema.GetOptions()[cluster.OptionMergeMode] == mode)
 }
 
 // withOption replaces the value of an option in comment. It appends a missing option if needed.

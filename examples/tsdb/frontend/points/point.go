@@ -40,7 +40,7 @@ type Refusal struct {
 
 // Result is the outcome of a write.
 type Result struct {
-	// Rows counts the rows that the accepted points became.
+	// Rows counts the rows that were sent to region leaders, including rows that they refused.
 	Rows    int
 	Refused []Refusal
 }

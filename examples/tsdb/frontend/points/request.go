@@ -10,14 +10,13 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
-	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/sparse"
 )
 
 // maxPasses limits how often one write asks for tables and columns while others change them.
 const maxPasses = 9
 
 // request is a write in progress. It keeps rows but no points, which need much more memory. So it
-// makes another pass over its source when it has changed tables, or has found stored rows.
+// makes another pass over its source when it has changed tables, or to name conflicting points.
 type request struct {
 	Writer
 	schema string
@@ -117,63 +116,29 @@ func (r *request) findTarget(ctx context.Context, name string) (*target, error) 
 	return t, r.grow(bytes)
 }
 
-// write stores the points that it doesn't refuse, and returns the number of their rows.
+// write stores the points that it doesn't refuse, and returns the number of rows that it sent.
 func (r *request) write(ctx context.Context) (rows int, err error) {
 	if err := r.convert(ctx); err != nil {
 		return 0, err
-	}
-	guarded := map[*cluster.Table]*sparse.Rows{}
-	for _, t := range r.targets {
-		if t.guard.isActive() {
-			guarded[t.table] = t.builder.rows
-		}
-	}
-	if reader, ok := r.Store.(rowReader); ok && len(guarded) > 0 {
-		unlock, err := reader.LockKeys(ctx, guarded)
-		if err != nil {
-			return 0, err
-		}
-		defer unlock()
-		if err := r.checkStored(ctx, reader); err != nil {
-			return 0, err
-		}
 	}
 	var inserts []cluster.Insert
 	for _, t := range r.targets {
 		if t.accepted == 0 {
 			continue
 		}
-		if t.guard != nil && len(t.guard.changes) > 0 {
-			// During an upgrade, a table may not change. A later point then sets the options.
-			if _, err := r.changeTable(ctx, t.table, t.guard.changes); err != nil && !isRefusal(err) {
+		in := cluster.InsertFor(r.Store, t.table, t.builder.rows)
+		if in.Merge = !r.Replace && t.table.MergesPoints(); t.guard != nil {
+			if err := t.guard.protect(ctx, r.Writer, &in); err != nil {
 				return 0, err
 			}
 		}
-		in := cluster.InsertFor(r.Store, t.table, t.builder.rows)
-		in.Merge = !r.Replace && t.table.MergesPoints()
-		inserts, rows = append(inserts, in), rows+t.builder.rows.Len()
+		inserts, rows, t.conflicts = append(inserts, in), rows+t.builder.rows.Len(), in.Conflicts
 	}
 	if rows == 0 {
 		return 0, nil
 	}
-	return rows, r.Store.Write(ctx, inserts...)
-}
-
-// checkStored refuses the points that collide with stored rows.
-func (r *request) checkStored(ctx context.Context, reader rowReader) (err error) {
-	found := 0
-	for _, t := range r.targets {
-		if !t.guard.isActive() {
-			continue
-		}
-		if t.stored, err = t.builder.readStored(ctx, reader, r.charge); err != nil {
-			return err
-		}
-		found += t.stored.Len()
-		r.passBytes -= t.builder.rows.MemoryBytes() // the lock keeps these rows after the pass
+	if err := r.Store.Write(ctx, inserts...); err != nil || !slices.ContainsFunc(r.targets, (*target).hasConflicts) {
+		return rows, err
 	}
-	if found == 0 {
-		return nil
-	}
-	return r.pass(ctx)
+	return rows, r.pass(ctx) // builds the same rows, and refuses the points of the conflicting ones
 }

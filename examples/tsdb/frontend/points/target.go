@@ -9,7 +9,6 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
-	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/sparse"
 )
 
 // These constants estimate the memory for a table of a write, and for a name in one of its maps.
@@ -25,8 +24,8 @@ type target struct {
 	table *cluster.Table
 	// tableErr refuses all points, and columnErr the points with new columns.
 	tableErr, columnErr error
-	// stored has the stored rows with the keys of the points, if guard needs them.
-	stored *sparse.Rows
+	// conflicts marks the rows that region leaders have refused. It is nil before the rows are sent.
+	conflicts []bool
 
 	// The other fields belong to one pass over the points. builder and guard may be nil.
 	builder *rowBuilder
@@ -44,8 +43,8 @@ func (t *target) beginPass(replace bool) {
 	}
 	t.missing.existing = t.table.Schema.GetColumns()
 	t.builder, t.tableErr = newRowBuilder(t.table)
-	if t.tableErr == nil && !replace && len(t.table.Schema.GetPrimaryKey()) > 0 {
-		t.guard = newCollisionGuard(t.builder, t.stored)
+	if t.tableErr == nil && !replace {
+		t.guard = newCollisionGuard(t.builder)
 	}
 }
 
@@ -71,15 +70,21 @@ func (t *target) add(ctx context.Context, p Point) error {
 	case len(unfit) > 0:
 		return t.missing.add(unfit)
 	case t.guard != nil:
-		err = t.guard.put(p, row)
-	default:
-		t.builder.rows.Put(row, true)
+		if err := t.guard.admit(p, row); err != nil {
+			return err
+		}
 	}
-	if err == nil {
-		t.accepted++
+	t.builder.rows.Put(row, true)
+	if t.conflicts != nil {
+		if at, _ := t.builder.rows.Find(row); t.conflicts[at] {
+			return t.guard.refusal(t.guard.rule)
+		}
 	}
-	return err
+	t.accepted++
+	return nil
 }
+
+func (t *target) hasConflicts() bool { return slices.Contains(t.conflicts, true) }
 
 // memoryBytes returns the memory that the points of this pass use.
 func (t *target) memoryBytes() int {

@@ -13,7 +13,7 @@ import (
 const MaxConcurrentTables = 32
 
 // Store is the subset of cluster.Cluster that a Writer uses. New columns need a
-// cluster.TableChanger too. Points are checked against stored rows if it has Scan and LockKeys.
+// cluster.TableChanger too.
 type Store interface {
 	Name(schema, table string) metasrv.TableName
 	Table(ctx context.Context, name metasrv.TableName) (*cluster.Table, error)
@@ -41,7 +41,7 @@ type Source interface {
 	Refuse(p Point, err error)
 }
 
-// WriteFrom stores all points that it doesn't refuse, and returns the number of their rows. It
+// WriteFrom stores all points that it doesn't refuse, and returns the number of rows sent. It
 // charges its memory to reservation. After an error, some points may be stored.
 func (w Writer) WriteFrom(ctx context.Context, schema string, source Source, reservation *cluster.Reservation) (rows int, err error) {
 	return w.newRequest(schema, source, reservation.Grow).write(ctx)

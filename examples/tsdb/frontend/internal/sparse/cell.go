@@ -108,8 +108,8 @@ func (r *Rows) FromDense(values []any, buffer Row) (Row, error) {
 	return row, nil
 }
 
-// Stored returns v in the storage types of package column.
-func Stored(v partition.Value) any {
+// toStored returns v in the storage types of package column.
+func toStored(v partition.Value) any {
 	if v.Type() == metasrvpb.DataType_DATA_TYPE_TIMESTAMP {
 		return column.Timestamp(v.Int64())
 	}
@@ -122,7 +122,7 @@ func (r *Rows) Dense() [][]any {
 	for i := range dense {
 		row := r.Row(i, nil)
 		for c := range r.columns {
-			dense[i] = append(dense[i], Stored(r.Value(row, c)))
+			dense[i] = append(dense[i], toStored(r.Value(row, c)))
 		}
 	}
 	return dense

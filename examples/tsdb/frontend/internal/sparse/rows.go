@@ -137,18 +137,6 @@ func (r *Rows) findKey(key []byte) (index int, hash uint32, found bool) {
 	}
 }
 
-// SharesKey reports whether a primary key is in both r and other.
-func (r *Rows) SharesKey(other *Rows) bool {
-	if other.Len() < r.Len() {
-		r, other = other, r
-	}
-	return slices.ContainsFunc(r.addresses, func(address uint32) bool {
-		key, _, _ := r.record(address)
-		_, _, found := other.findKey([]byte(key))
-		return found
-	})
-}
-
 // Put adds a copy of row, whose values must have the types of their columns. It reports whether row
 // replaces an earlier row. With merge, the columns that row lacks keep their earlier values.
 func (r *Rows) Put(row Row, merge bool) (replaced bool) {

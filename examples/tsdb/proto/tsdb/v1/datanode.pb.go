@@ -532,8 +532,11 @@ type WriteRequest struct {
 	// after a split, each part gets a new write_id, and names the earlier ids here. A node that knows
 	// any of them stores nothing, and sets repeated_write.
 	EarlierWriteIds [][]byte `protobuf:"bytes,8,rep,name=earlier_write_ids,json=earlierWriteIds,proto3" json:"earlier_write_ids,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// If set, the region leader compares the rows with the stored rows of their keys, in the
+	// transaction of the write. Release 04c172bf ignores it.
+	Guard         *WriteGuard `protobuf:"bytes,9,opt,name=guard,proto3" json:"guard,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WriteRequest) Reset() {
@@ -594,17 +597,83 @@ func (x *WriteRequest) GetEarlierWriteIds() [][]byte {
 	return nil
 }
 
-type WriteResponse struct {
+func (x *WriteRequest) GetGuard() *WriteGuard {
+	if x != nil {
+		return x.Guard
+	}
+	return nil
+}
+
+// WriteGuard says what a write must not change in stored rows. The caller's schema may be outdated,
+// so the region leader adds what the table options tag_column_ID and ambiguous_points record.
+type WriteGuard struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whether an earlier request with the same write_id has stored this write.
-	RepeatedWrite bool `protobuf:"varint,1,opt,name=repeated_write,json=repeatedWrite,proto3" json:"repeated_write,omitempty"`
+	// These columns must not change, not even from or to NULL. Unknown names are ignored.
+	FixedColumns []string `protobuf:"bytes,1,rep,name=fixed_columns,json=fixedColumns,proto3" json:"fixed_columns,omitempty"`
+	// Whether only NULLs may change in the other columns.
+	KeepValues    bool `protobuf:"varint,2,opt,name=keep_values,json=keepValues,proto3" json:"keep_values,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
+func (x *WriteGuard) Reset() {
+	*x = WriteGuard{}
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WriteGuard) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WriteGuard) ProtoMessage() {}
+
+func (x *WriteGuard) ProtoReflect() protoreflect.Message {
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WriteGuard.ProtoReflect.Descriptor instead.
+func (*WriteGuard) Descriptor() ([]byte, []int) {
+	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *WriteGuard) GetFixedColumns() []string {
+	if x != nil {
+		return x.FixedColumns
+	}
+	return nil
+}
+
+func (x *WriteGuard) GetKeepValues() bool {
+	if x != nil {
+		return x.KeepValues
+	}
+	return false
+}
+
+type WriteResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Whether an earlier request with the same write_id has stored this write.
+	RepeatedWrite bool `protobuf:"varint,1,opt,name=repeated_write,json=repeatedWrite,proto3" json:"repeated_write,omitempty"`
+	// The indexes of the rows that the guard refuses, in ascending order. If there are any, no row is
+	// stored, and the write_id is not remembered.
+	ConflictingRows []uint32 `protobuf:"varint,2,rep,packed,name=conflicting_rows,json=conflictingRows,proto3" json:"conflicting_rows,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
 func (x *WriteResponse) Reset() {
 	*x = WriteResponse{}
-	mi := &file_tsdb_v1_datanode_proto_msgTypes[7]
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -616,7 +685,7 @@ func (x *WriteResponse) String() string {
 func (*WriteResponse) ProtoMessage() {}
 
 func (x *WriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tsdb_v1_datanode_proto_msgTypes[7]
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -629,7 +698,7 @@ func (x *WriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteResponse.ProtoReflect.Descriptor instead.
 func (*WriteResponse) Descriptor() ([]byte, []int) {
-	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{7}
+	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *WriteResponse) GetRepeatedWrite() bool {
@@ -637,6 +706,13 @@ func (x *WriteResponse) GetRepeatedWrite() bool {
 		return x.RepeatedWrite
 	}
 	return false
+}
+
+func (x *WriteResponse) GetConflictingRows() []uint32 {
+	if x != nil {
+		return x.ConflictingRows
+	}
+	return nil
 }
 
 // Position is a position in a region's log. If two logs have a record with the same epoch at the
@@ -653,7 +729,7 @@ type Position struct {
 
 func (x *Position) Reset() {
 	*x = Position{}
-	mi := &file_tsdb_v1_datanode_proto_msgTypes[8]
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -665,7 +741,7 @@ func (x *Position) String() string {
 func (*Position) ProtoMessage() {}
 
 func (x *Position) ProtoReflect() protoreflect.Message {
-	mi := &file_tsdb_v1_datanode_proto_msgTypes[8]
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -678,7 +754,7 @@ func (x *Position) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Position.ProtoReflect.Descriptor instead.
 func (*Position) Descriptor() ([]byte, []int) {
-	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{8}
+	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Position) GetEpoch() uint64 {
@@ -709,7 +785,7 @@ type LogRecord struct {
 
 func (x *LogRecord) Reset() {
 	*x = LogRecord{}
-	mi := &file_tsdb_v1_datanode_proto_msgTypes[9]
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -721,7 +797,7 @@ func (x *LogRecord) String() string {
 func (*LogRecord) ProtoMessage() {}
 
 func (x *LogRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_tsdb_v1_datanode_proto_msgTypes[9]
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -734,7 +810,7 @@ func (x *LogRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogRecord.ProtoReflect.Descriptor instead.
 func (*LogRecord) Descriptor() ([]byte, []int) {
-	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{9}
+	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *LogRecord) GetSeq() uint64 {
@@ -785,7 +861,7 @@ type ReplicateRequest struct {
 
 func (x *ReplicateRequest) Reset() {
 	*x = ReplicateRequest{}
-	mi := &file_tsdb_v1_datanode_proto_msgTypes[10]
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -797,7 +873,7 @@ func (x *ReplicateRequest) String() string {
 func (*ReplicateRequest) ProtoMessage() {}
 
 func (x *ReplicateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tsdb_v1_datanode_proto_msgTypes[10]
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -810,7 +886,7 @@ func (x *ReplicateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicateRequest.ProtoReflect.Descriptor instead.
 func (*ReplicateRequest) Descriptor() ([]byte, []int) {
-	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{10}
+	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReplicateRequest) GetRoute() *Route {
@@ -870,7 +946,7 @@ type ReplicateResponse struct {
 
 func (x *ReplicateResponse) Reset() {
 	*x = ReplicateResponse{}
-	mi := &file_tsdb_v1_datanode_proto_msgTypes[11]
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -882,7 +958,7 @@ func (x *ReplicateResponse) String() string {
 func (*ReplicateResponse) ProtoMessage() {}
 
 func (x *ReplicateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tsdb_v1_datanode_proto_msgTypes[11]
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -895,7 +971,7 @@ func (x *ReplicateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicateResponse.ProtoReflect.Descriptor instead.
 func (*ReplicateResponse) Descriptor() ([]byte, []int) {
-	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{11}
+	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReplicateResponse) GetMatched() bool {
@@ -953,7 +1029,7 @@ type InstallRequest struct {
 
 func (x *InstallRequest) Reset() {
 	*x = InstallRequest{}
-	mi := &file_tsdb_v1_datanode_proto_msgTypes[12]
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -965,7 +1041,7 @@ func (x *InstallRequest) String() string {
 func (*InstallRequest) ProtoMessage() {}
 
 func (x *InstallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tsdb_v1_datanode_proto_msgTypes[12]
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -978,7 +1054,7 @@ func (x *InstallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstallRequest.ProtoReflect.Descriptor instead.
 func (*InstallRequest) Descriptor() ([]byte, []int) {
-	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{12}
+	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *InstallRequest) GetRoute() *Route {
@@ -1005,7 +1081,7 @@ type InstallResponse struct {
 
 func (x *InstallResponse) Reset() {
 	*x = InstallResponse{}
-	mi := &file_tsdb_v1_datanode_proto_msgTypes[13]
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1017,7 +1093,7 @@ func (x *InstallResponse) String() string {
 func (*InstallResponse) ProtoMessage() {}
 
 func (x *InstallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tsdb_v1_datanode_proto_msgTypes[13]
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1030,7 +1106,7 @@ func (x *InstallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstallResponse.ProtoReflect.Descriptor instead.
 func (*InstallResponse) Descriptor() ([]byte, []int) {
-	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{13}
+	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *InstallResponse) GetEnd() *Position {
@@ -1054,7 +1130,7 @@ type Filter struct {
 
 func (x *Filter) Reset() {
 	*x = Filter{}
-	mi := &file_tsdb_v1_datanode_proto_msgTypes[14]
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1066,7 +1142,7 @@ func (x *Filter) String() string {
 func (*Filter) ProtoMessage() {}
 
 func (x *Filter) ProtoReflect() protoreflect.Message {
-	mi := &file_tsdb_v1_datanode_proto_msgTypes[14]
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1079,7 +1155,7 @@ func (x *Filter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Filter.ProtoReflect.Descriptor instead.
 func (*Filter) Descriptor() ([]byte, []int) {
-	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{14}
+	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Filter) GetColumn() string {
@@ -1114,7 +1190,7 @@ type Order struct {
 
 func (x *Order) Reset() {
 	*x = Order{}
-	mi := &file_tsdb_v1_datanode_proto_msgTypes[15]
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1126,7 +1202,7 @@ func (x *Order) String() string {
 func (*Order) ProtoMessage() {}
 
 func (x *Order) ProtoReflect() protoreflect.Message {
-	mi := &file_tsdb_v1_datanode_proto_msgTypes[15]
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1139,7 +1215,7 @@ func (x *Order) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Order.ProtoReflect.Descriptor instead.
 func (*Order) Descriptor() ([]byte, []int) {
-	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{15}
+	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Order) GetColumn() string {
@@ -1175,7 +1251,7 @@ type QueryRequest struct {
 
 func (x *QueryRequest) Reset() {
 	*x = QueryRequest{}
-	mi := &file_tsdb_v1_datanode_proto_msgTypes[16]
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1187,7 +1263,7 @@ func (x *QueryRequest) String() string {
 func (*QueryRequest) ProtoMessage() {}
 
 func (x *QueryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tsdb_v1_datanode_proto_msgTypes[16]
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1200,7 +1276,7 @@ func (x *QueryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryRequest.ProtoReflect.Descriptor instead.
 func (*QueryRequest) Descriptor() ([]byte, []int) {
-	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{16}
+	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *QueryRequest) GetRoute() *Route {
@@ -1254,7 +1330,7 @@ type QueryResponse struct {
 
 func (x *QueryResponse) Reset() {
 	*x = QueryResponse{}
-	mi := &file_tsdb_v1_datanode_proto_msgTypes[17]
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1266,7 +1342,7 @@ func (x *QueryResponse) String() string {
 func (*QueryResponse) ProtoMessage() {}
 
 func (x *QueryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tsdb_v1_datanode_proto_msgTypes[17]
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1279,7 +1355,7 @@ func (x *QueryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryResponse.ProtoReflect.Descriptor instead.
 func (*QueryResponse) Descriptor() ([]byte, []int) {
-	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{17}
+	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *QueryResponse) GetRows() *RowBatch {
@@ -1303,7 +1379,7 @@ type ConfirmRequest struct {
 
 func (x *ConfirmRequest) Reset() {
 	*x = ConfirmRequest{}
-	mi := &file_tsdb_v1_datanode_proto_msgTypes[18]
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1315,7 +1391,7 @@ func (x *ConfirmRequest) String() string {
 func (*ConfirmRequest) ProtoMessage() {}
 
 func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tsdb_v1_datanode_proto_msgTypes[18]
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1328,7 +1404,7 @@ func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{18}
+	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ConfirmRequest) GetRoute() *Route {
@@ -1359,7 +1435,7 @@ type ConfirmResponse struct {
 
 func (x *ConfirmResponse) Reset() {
 	*x = ConfirmResponse{}
-	mi := &file_tsdb_v1_datanode_proto_msgTypes[19]
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1371,7 +1447,7 @@ func (x *ConfirmResponse) String() string {
 func (*ConfirmResponse) ProtoMessage() {}
 
 func (x *ConfirmResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tsdb_v1_datanode_proto_msgTypes[19]
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1384,7 +1460,7 @@ func (x *ConfirmResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmResponse.ProtoReflect.Descriptor instead.
 func (*ConfirmResponse) Descriptor() ([]byte, []int) {
-	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{19}
+	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ConfirmResponse) GetCommittedSeq() uint64 {
@@ -1411,7 +1487,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_tsdb_v1_datanode_proto_msgTypes[20]
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1423,7 +1499,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tsdb_v1_datanode_proto_msgTypes[20]
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1436,7 +1512,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{20}
+	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *StatusRequest) GetWithoutReplicas() bool {
@@ -1462,7 +1538,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_tsdb_v1_datanode_proto_msgTypes[21]
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1474,7 +1550,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tsdb_v1_datanode_proto_msgTypes[21]
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1487,7 +1563,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{21}
+	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *StatusResponse) GetNodeId() uint64 {
@@ -1563,7 +1639,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_tsdb_v1_datanode_proto_msgTypes[22]
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1575,7 +1651,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_tsdb_v1_datanode_proto_msgTypes[22]
+	mi := &file_tsdb_v1_datanode_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1588,7 +1664,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{22}
+	return file_tsdb_v1_datanode_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ReplicaStatus) GetRegionId() uint64 {
@@ -1735,14 +1811,21 @@ const file_tsdb_v1_datanode_proto_rawDesc = "" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12!\n" +
 	"\fleader_epoch\x18\x03 \x01(\x04R\vleaderEpoch\".\n" +
 	"\x12DropRegionResponse\x12\x18\n" +
-	"\aexisted\x18\x01 \x01(\bR\aexisted\"\xa2\x01\n" +
+	"\aexisted\x18\x01 \x01(\bR\aexisted\"\xcd\x01\n" +
 	"\fWriteRequest\x12$\n" +
 	"\x05route\x18\x01 \x01(\v2\x0e.tsdb.v1.RouteR\x05route\x12\x19\n" +
 	"\bwrite_id\x18\x02 \x01(\fR\awriteId\x12%\n" +
 	"\x04rows\x18\x03 \x01(\v2\x11.tsdb.v1.RowBatchR\x04rows\x12*\n" +
-	"\x11earlier_write_ids\x18\b \x03(\fR\x0fearlierWriteIds\"6\n" +
+	"\x11earlier_write_ids\x18\b \x03(\fR\x0fearlierWriteIds\x12)\n" +
+	"\x05guard\x18\t \x01(\v2\x13.tsdb.v1.WriteGuardR\x05guard\"R\n" +
+	"\n" +
+	"WriteGuard\x12#\n" +
+	"\rfixed_columns\x18\x01 \x03(\tR\ffixedColumns\x12\x1f\n" +
+	"\vkeep_values\x18\x02 \x01(\bR\n" +
+	"keepValues\"a\n" +
 	"\rWriteResponse\x12%\n" +
-	"\x0erepeated_write\x18\x01 \x01(\bR\rrepeatedWrite\"2\n" +
+	"\x0erepeated_write\x18\x01 \x01(\bR\rrepeatedWrite\x12)\n" +
+	"\x10conflicting_rows\x18\x02 \x03(\rR\x0fconflictingRows\"2\n" +
 	"\bPosition\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\"u\n" +
@@ -1863,7 +1946,7 @@ func file_tsdb_v1_datanode_proto_rawDescGZIP() []byte {
 }
 
 var file_tsdb_v1_datanode_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_tsdb_v1_datanode_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_tsdb_v1_datanode_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_tsdb_v1_datanode_proto_goTypes = []any{
 	(Comparison)(0),              // 0: tsdb.v1.Comparison
 	(*Route)(nil),                // 1: tsdb.v1.Route
@@ -1873,85 +1956,87 @@ var file_tsdb_v1_datanode_proto_goTypes = []any{
 	(*DropRegionRequest)(nil),    // 5: tsdb.v1.DropRegionRequest
 	(*DropRegionResponse)(nil),   // 6: tsdb.v1.DropRegionResponse
 	(*WriteRequest)(nil),         // 7: tsdb.v1.WriteRequest
-	(*WriteResponse)(nil),        // 8: tsdb.v1.WriteResponse
-	(*Position)(nil),             // 9: tsdb.v1.Position
-	(*LogRecord)(nil),            // 10: tsdb.v1.LogRecord
-	(*ReplicateRequest)(nil),     // 11: tsdb.v1.ReplicateRequest
-	(*ReplicateResponse)(nil),    // 12: tsdb.v1.ReplicateResponse
-	(*InstallRequest)(nil),       // 13: tsdb.v1.InstallRequest
-	(*InstallResponse)(nil),      // 14: tsdb.v1.InstallResponse
-	(*Filter)(nil),               // 15: tsdb.v1.Filter
-	(*Order)(nil),                // 16: tsdb.v1.Order
-	(*QueryRequest)(nil),         // 17: tsdb.v1.QueryRequest
-	(*QueryResponse)(nil),        // 18: tsdb.v1.QueryResponse
-	(*ConfirmRequest)(nil),       // 19: tsdb.v1.ConfirmRequest
-	(*ConfirmResponse)(nil),      // 20: tsdb.v1.ConfirmResponse
-	(*StatusRequest)(nil),        // 21: tsdb.v1.StatusRequest
-	(*StatusResponse)(nil),       // 22: tsdb.v1.StatusResponse
-	(*ReplicaStatus)(nil),        // 23: tsdb.v1.ReplicaStatus
-	(*v1.SetSchema)(nil),         // 24: metasrv.v1.SetSchema
-	(*v1.Fork)(nil),              // 25: metasrv.v1.Fork
-	(*v1.Peer)(nil),              // 26: metasrv.v1.Peer
-	(v1.ReplicaRole)(0),          // 27: metasrv.v1.ReplicaRole
-	(*v1.TableName)(nil),         // 28: metasrv.v1.TableName
-	(*v1.TableSchema)(nil),       // 29: metasrv.v1.TableSchema
-	(*v1.Table)(nil),             // 30: metasrv.v1.Table
-	(*RowBatch)(nil),             // 31: tsdb.v1.RowBatch
-	(*v1.Value)(nil),             // 32: metasrv.v1.Value
-	(*Reduction)(nil),            // 33: tsdb.v1.Reduction
+	(*WriteGuard)(nil),           // 8: tsdb.v1.WriteGuard
+	(*WriteResponse)(nil),        // 9: tsdb.v1.WriteResponse
+	(*Position)(nil),             // 10: tsdb.v1.Position
+	(*LogRecord)(nil),            // 11: tsdb.v1.LogRecord
+	(*ReplicateRequest)(nil),     // 12: tsdb.v1.ReplicateRequest
+	(*ReplicateResponse)(nil),    // 13: tsdb.v1.ReplicateResponse
+	(*InstallRequest)(nil),       // 14: tsdb.v1.InstallRequest
+	(*InstallResponse)(nil),      // 15: tsdb.v1.InstallResponse
+	(*Filter)(nil),               // 16: tsdb.v1.Filter
+	(*Order)(nil),                // 17: tsdb.v1.Order
+	(*QueryRequest)(nil),         // 18: tsdb.v1.QueryRequest
+	(*QueryResponse)(nil),        // 19: tsdb.v1.QueryResponse
+	(*ConfirmRequest)(nil),       // 20: tsdb.v1.ConfirmRequest
+	(*ConfirmResponse)(nil),      // 21: tsdb.v1.ConfirmResponse
+	(*StatusRequest)(nil),        // 22: tsdb.v1.StatusRequest
+	(*StatusResponse)(nil),       // 23: tsdb.v1.StatusResponse
+	(*ReplicaStatus)(nil),        // 24: tsdb.v1.ReplicaStatus
+	(*v1.SetSchema)(nil),         // 25: metasrv.v1.SetSchema
+	(*v1.Fork)(nil),              // 26: metasrv.v1.Fork
+	(*v1.Peer)(nil),              // 27: metasrv.v1.Peer
+	(v1.ReplicaRole)(0),          // 28: metasrv.v1.ReplicaRole
+	(*v1.TableName)(nil),         // 29: metasrv.v1.TableName
+	(*v1.TableSchema)(nil),       // 30: metasrv.v1.TableSchema
+	(*v1.Table)(nil),             // 31: metasrv.v1.Table
+	(*RowBatch)(nil),             // 32: tsdb.v1.RowBatch
+	(*v1.Value)(nil),             // 33: metasrv.v1.Value
+	(*Reduction)(nil),            // 34: tsdb.v1.Reduction
 }
 var file_tsdb_v1_datanode_proto_depIdxs = []int32{
-	24, // 0: tsdb.v1.Route.schema:type_name -> metasrv.v1.SetSchema
-	25, // 1: tsdb.v1.Route.forks:type_name -> metasrv.v1.Fork
-	26, // 2: tsdb.v1.ReplicaPeer.peer:type_name -> metasrv.v1.Peer
+	25, // 0: tsdb.v1.Route.schema:type_name -> metasrv.v1.SetSchema
+	26, // 1: tsdb.v1.Route.forks:type_name -> metasrv.v1.Fork
+	27, // 2: tsdb.v1.ReplicaPeer.peer:type_name -> metasrv.v1.Peer
 	1,  // 3: tsdb.v1.CreateRegionRequest.route:type_name -> tsdb.v1.Route
-	27, // 4: tsdb.v1.CreateRegionRequest.role:type_name -> metasrv.v1.ReplicaRole
-	28, // 5: tsdb.v1.CreateRegionRequest.table_name:type_name -> metasrv.v1.TableName
-	29, // 6: tsdb.v1.CreateRegionRequest.schema:type_name -> metasrv.v1.TableSchema
+	28, // 4: tsdb.v1.CreateRegionRequest.role:type_name -> metasrv.v1.ReplicaRole
+	29, // 5: tsdb.v1.CreateRegionRequest.table_name:type_name -> metasrv.v1.TableName
+	30, // 6: tsdb.v1.CreateRegionRequest.schema:type_name -> metasrv.v1.TableSchema
 	2,  // 7: tsdb.v1.CreateRegionRequest.peers:type_name -> tsdb.v1.ReplicaPeer
-	30, // 8: tsdb.v1.CreateRegionRequest.table:type_name -> metasrv.v1.Table
+	31, // 8: tsdb.v1.CreateRegionRequest.table:type_name -> metasrv.v1.Table
 	1,  // 9: tsdb.v1.WriteRequest.route:type_name -> tsdb.v1.Route
-	31, // 10: tsdb.v1.WriteRequest.rows:type_name -> tsdb.v1.RowBatch
-	31, // 11: tsdb.v1.LogRecord.rows:type_name -> tsdb.v1.RowBatch
-	1,  // 12: tsdb.v1.ReplicateRequest.route:type_name -> tsdb.v1.Route
-	10, // 13: tsdb.v1.ReplicateRequest.records:type_name -> tsdb.v1.LogRecord
-	9,  // 14: tsdb.v1.ReplicateRequest.previous:type_name -> tsdb.v1.Position
-	9,  // 15: tsdb.v1.ReplicateResponse.hint:type_name -> tsdb.v1.Position
-	9,  // 16: tsdb.v1.ReplicateResponse.end:type_name -> tsdb.v1.Position
-	1,  // 17: tsdb.v1.InstallRequest.route:type_name -> tsdb.v1.Route
-	9,  // 18: tsdb.v1.InstallResponse.end:type_name -> tsdb.v1.Position
-	0,  // 19: tsdb.v1.Filter.comparison:type_name -> tsdb.v1.Comparison
-	32, // 20: tsdb.v1.Filter.values:type_name -> metasrv.v1.Value
-	1,  // 21: tsdb.v1.QueryRequest.route:type_name -> tsdb.v1.Route
-	15, // 22: tsdb.v1.QueryRequest.filters:type_name -> tsdb.v1.Filter
-	16, // 23: tsdb.v1.QueryRequest.order:type_name -> tsdb.v1.Order
-	33, // 24: tsdb.v1.QueryRequest.reduction:type_name -> tsdb.v1.Reduction
-	31, // 25: tsdb.v1.QueryResponse.rows:type_name -> tsdb.v1.RowBatch
-	1,  // 26: tsdb.v1.ConfirmRequest.route:type_name -> tsdb.v1.Route
-	23, // 27: tsdb.v1.StatusResponse.replicas:type_name -> tsdb.v1.ReplicaStatus
-	27, // 28: tsdb.v1.ReplicaStatus.role:type_name -> metasrv.v1.ReplicaRole
-	28, // 29: tsdb.v1.ReplicaStatus.table_name:type_name -> metasrv.v1.TableName
-	3,  // 30: tsdb.v1.Datanode.CreateRegion:input_type -> tsdb.v1.CreateRegionRequest
-	5,  // 31: tsdb.v1.Datanode.DropRegion:input_type -> tsdb.v1.DropRegionRequest
-	7,  // 32: tsdb.v1.Datanode.Write:input_type -> tsdb.v1.WriteRequest
-	11, // 33: tsdb.v1.Datanode.Replicate:input_type -> tsdb.v1.ReplicateRequest
-	13, // 34: tsdb.v1.Datanode.Install:input_type -> tsdb.v1.InstallRequest
-	17, // 35: tsdb.v1.Datanode.Query:input_type -> tsdb.v1.QueryRequest
-	19, // 36: tsdb.v1.Datanode.Confirm:input_type -> tsdb.v1.ConfirmRequest
-	21, // 37: tsdb.v1.Datanode.Status:input_type -> tsdb.v1.StatusRequest
-	4,  // 38: tsdb.v1.Datanode.CreateRegion:output_type -> tsdb.v1.CreateRegionResponse
-	6,  // 39: tsdb.v1.Datanode.DropRegion:output_type -> tsdb.v1.DropRegionResponse
-	8,  // 40: tsdb.v1.Datanode.Write:output_type -> tsdb.v1.WriteResponse
-	12, // 41: tsdb.v1.Datanode.Replicate:output_type -> tsdb.v1.ReplicateResponse
-	14, // 42: tsdb.v1.Datanode.Install:output_type -> tsdb.v1.InstallResponse
-	18, // 43: tsdb.v1.Datanode.Query:output_type -> tsdb.v1.QueryResponse
-	20, // 44: tsdb.v1.Datanode.Confirm:output_type -> tsdb.v1.ConfirmResponse
-	22, // 45: tsdb.v1.Datanode.Status:output_type -> tsdb.v1.StatusResponse
-	38, // [38:46] is the sub-list for method output_type
-	30, // [30:38] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	32, // 10: tsdb.v1.WriteRequest.rows:type_name -> tsdb.v1.RowBatch
+	8,  // 11: tsdb.v1.WriteRequest.guard:type_name -> tsdb.v1.WriteGuard
+	32, // 12: tsdb.v1.LogRecord.rows:type_name -> tsdb.v1.RowBatch
+	1,  // 13: tsdb.v1.ReplicateRequest.route:type_name -> tsdb.v1.Route
+	11, // 14: tsdb.v1.ReplicateRequest.records:type_name -> tsdb.v1.LogRecord
+	10, // 15: tsdb.v1.ReplicateRequest.previous:type_name -> tsdb.v1.Position
+	10, // 16: tsdb.v1.ReplicateResponse.hint:type_name -> tsdb.v1.Position
+	10, // 17: tsdb.v1.ReplicateResponse.end:type_name -> tsdb.v1.Position
+	1,  // 18: tsdb.v1.InstallRequest.route:type_name -> tsdb.v1.Route
+	10, // 19: tsdb.v1.InstallResponse.end:type_name -> tsdb.v1.Position
+	0,  // 20: tsdb.v1.Filter.comparison:type_name -> tsdb.v1.Comparison
+	33, // 21: tsdb.v1.Filter.values:type_name -> metasrv.v1.Value
+	1,  // 22: tsdb.v1.QueryRequest.route:type_name -> tsdb.v1.Route
+	16, // 23: tsdb.v1.QueryRequest.filters:type_name -> tsdb.v1.Filter
+	17, // 24: tsdb.v1.QueryRequest.order:type_name -> tsdb.v1.Order
+	34, // 25: tsdb.v1.QueryRequest.reduction:type_name -> tsdb.v1.Reduction
+	32, // 26: tsdb.v1.QueryResponse.rows:type_name -> tsdb.v1.RowBatch
+	1,  // 27: tsdb.v1.ConfirmRequest.route:type_name -> tsdb.v1.Route
+	24, // 28: tsdb.v1.StatusResponse.replicas:type_name -> tsdb.v1.ReplicaStatus
+	28, // 29: tsdb.v1.ReplicaStatus.role:type_name -> metasrv.v1.ReplicaRole
+	29, // 30: tsdb.v1.ReplicaStatus.table_name:type_name -> metasrv.v1.TableName
+	3,  // 31: tsdb.v1.Datanode.CreateRegion:input_type -> tsdb.v1.CreateRegionRequest
+	5,  // 32: tsdb.v1.Datanode.DropRegion:input_type -> tsdb.v1.DropRegionRequest
+	7,  // 33: tsdb.v1.Datanode.Write:input_type -> tsdb.v1.WriteRequest
+	12, // 34: tsdb.v1.Datanode.Replicate:input_type -> tsdb.v1.ReplicateRequest
+	14, // 35: tsdb.v1.Datanode.Install:input_type -> tsdb.v1.InstallRequest
+	18, // 36: tsdb.v1.Datanode.Query:input_type -> tsdb.v1.QueryRequest
+	20, // 37: tsdb.v1.Datanode.Confirm:input_type -> tsdb.v1.ConfirmRequest
+	22, // 38: tsdb.v1.Datanode.Status:input_type -> tsdb.v1.StatusRequest
+	4,  // 39: tsdb.v1.Datanode.CreateRegion:output_type -> tsdb.v1.CreateRegionResponse
+	6,  // 40: tsdb.v1.Datanode.DropRegion:output_type -> tsdb.v1.DropRegionResponse
+	9,  // 41: tsdb.v1.Datanode.Write:output_type -> tsdb.v1.WriteResponse
+	13, // 42: tsdb.v1.Datanode.Replicate:output_type -> tsdb.v1.ReplicateResponse
+	15, // 43: tsdb.v1.Datanode.Install:output_type -> tsdb.v1.InstallResponse
+	19, // 44: tsdb.v1.Datanode.Query:output_type -> tsdb.v1.QueryResponse
+	21, // 45: tsdb.v1.Datanode.Confirm:output_type -> tsdb.v1.ConfirmResponse
+	23, // 46: tsdb.v1.Datanode.Status:output_type -> tsdb.v1.StatusResponse
+	39, // [39:47] is the sub-list for method output_type
+	31, // [31:39] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_tsdb_v1_datanode_proto_init() }
@@ -1962,14 +2047,14 @@ func file_tsdb_v1_datanode_proto_init() {
 	file_tsdb_v1_batch_proto_init()
 	file_tsdb_v1_reduction_proto_init()
 	file_tsdb_v1_datanode_proto_msgTypes[0].OneofWrappers = []any{}
-	file_tsdb_v1_datanode_proto_msgTypes[19].OneofWrappers = []any{}
+	file_tsdb_v1_datanode_proto_msgTypes[20].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_tsdb_v1_datanode_proto_rawDesc), len(file_tsdb_v1_datanode_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   23,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
