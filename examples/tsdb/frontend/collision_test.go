@@ -73,7 +73,7 @@ func TestLastRowIsNotChecked(t *testing.T) {
 	s.expect("SELECT v FROM cpu ORDER BY ts", "3\n2")
 }
 
-// Of concurrent points with one key, exactly one is acknowledged and stored. So are all other lines.
+// Of concurrent points with one key, only one is acknowledged and stored. So are the other lines.
 func TestFrontendsRaceForAKey(t *testing.T) {
 	s := start(t, 2)
 	other := *s

@@ -22,6 +22,7 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/engine"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/influx"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/budget"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/remotewrite"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/security"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -156,6 +157,7 @@ func Run(ctx context.Context, c Config) (err error) {
 	units := &client.UnitCounter{}
 	tables := cluster.New(cluster.Config{
 		Client: cl, Name: name, Logger: c.Logger, Timeout: c.Timeout, Security: nodeTLS, Zone: c.Zone, Limiter: units.EnforceLimits(),
+		WriteMemory: budget.New(c.SQL.MaxMemory).WriteLimit,
 	})
 	defer func() { err = errors.Join(err, tables.Close()) }()
 	var encryption engine.Encryption

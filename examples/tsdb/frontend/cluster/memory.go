@@ -1,21 +1,22 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync"
 	"time"
+
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/sparse"
 )
 
 const (
-	// maxReservationBytes limits the memory for the body and the rows of one write.
-	maxReservationBytes = 256 << 20
+	// defaultWriteMemory is the default of Config.WriteMemory.
+	defaultWriteMemory = 256 << 20
 	// maxSendingBytes limits the memory for the requests that one write has in progress.
 	maxSendingBytes = 32 << 20
-	// largeWritesLimit is the part of the budget that large reservations may use.
-	largeWritesLimit = maxReservationBytes + maxSendingBytes
-	// writeMemoryLimit is the memory budget of all writes, in bytes.
-	writeMemoryLimit = largeWritesLimit + 32<<20
+	// smallWritesBytes is the part of the budget that is kept for small reservations.
+	smallWritesBytes = 32 << 20
 	// smallReservationBytes is the size up to which a reservation counts as small.
 	smallReservationBytes = 4 << 20
 	// memoryRetryDelay is the base retry delay for a write that exceeds the memory budget. Jitter
@@ -24,9 +25,9 @@ const (
 )
 
 // ErrWriteTooLarge means that a write would exceed the memory budget even without other writes.
-var ErrWriteTooLarge = fmt.Errorf("the write needs more than %d bytes of memory", maxReservationBytes)
+var ErrWriteTooLarge = errors.New("the write needs too much memory")
 
-// memoryBudget tracks the total size of buffered writes, to enforce writeMemoryLimit.
+// memoryBudget tracks the total size of buffered writes.
 type memoryBudget struct {
 	log overloadLog
 
@@ -36,12 +37,18 @@ type memoryBudget struct {
 
 // Reservation is one write's share of the memory budget. The caller must call Release.
 type Reservation struct {
-	memory *memoryBudget
-	bytes  int
+	memory          *memoryBudget
+	bytes, maxBytes int
 }
 
 // Reserve returns an empty reservation for a write.
-func (c *Cluster) Reserve() *Reservation { return &Reservation{memory: &c.memory} }
+func (c *Cluster) Reserve() *Reservation {
+	r := &Reservation{memory: &c.memory, maxBytes: defaultWriteMemory}
+	if c.cfg.WriteMemory != nil {
+		r.maxBytes = int(min(max(c.cfg.WriteMemory(), maxSendingBytes), sparse.MaxMemoryBytes))
+	}
+	return r
+}
 
 // Grow adds bytes to the reservation, or frees them if bytes is negative. It returns
 // OverloadedError or ErrWriteTooLarge at once if that would exceed the memory budget.
@@ -49,12 +56,12 @@ func (r *Reservation) Grow(bytes int) error {
 	m := r.memory
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	limit := writeMemoryLimit
+	limit := r.maxBytes + maxSendingBytes
 	switch {
-	case r.bytes+bytes > maxReservationBytes:
-		return ErrWriteTooLarge
-	case r.bytes+bytes > smallReservationBytes:
-		limit = largeWritesLimit
+	case r.bytes+bytes > r.maxBytes:
+		return fmt.Errorf("%w (more than %d bytes, see --max-sql-memory)", ErrWriteTooLarge, r.maxBytes)
+	case r.bytes+bytes <= smallReservationBytes:
+		limit += smallWritesBytes
 	}
 	if bytes > 0 && m.reserved+bytes > limit {
 		m.log.warn("writes are refused: those in progress occupy the memory for writes", "reserved_bytes", m.reserved)

@@ -43,3 +43,12 @@ func TestMemoryForWrites(t *testing.T) {
 		t.Errorf("%d bytes are reserved after all writes", c.memory.reserved)
 	}
 }
+
+func TestWriteMemoryIsConfigured(t *testing.T) {
+	for configured, want := range map[int64]int{1: 32 << 20, 600 << 20: 600 << 20, 1 << 40: 1 << 30} {
+		c := Cluster{cfg: Config{WriteMemory: func() int64 { return configured }}}
+		if r := c.Reserve(); r.Grow(want) != nil || !errors.Is(r.Grow(1), ErrWriteTooLarge) {
+			t.Errorf("with %d bytes, a write has got %d, want %d", configured, r.bytes, want)
+		}
+	}
+}

@@ -73,8 +73,8 @@ func (g *collisionGuard) refusal(rule collision.Rule) error {
 		"to keep only the last point, give the table COMMENT 'merge_mode=last_row'", g.table.Name.Table, reason)
 }
 
-// protect makes the region leaders check the rows of in. It first records the rule in the options of
-// the table, so that they also check the later points of all frontends.
+// protect makes the region leaders check the rows of in. It first records the rule in the options
+// of the table, so that they also check the later points of all frontends.
 func (g *collisionGuard) protect(ctx context.Context, w Writer, in *cluster.Insert) error {
 	in.Guard, in.Conflicts = &tsdbpb.WriteGuard{KeepValues: g.rule.KeepValues}, make([]bool, g.rows.Len())
 	var changes []*metasrvpb.TableChange
