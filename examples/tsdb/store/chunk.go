@@ -24,10 +24,17 @@ const mergeChunkedRows = ` ON CONFLICT DO UPDATE SET fields = merge_packed(field
 	SELECT nullif(merge_packed(coalesce(data.strings, shared_strings), coalesce(excluded.strings, shared_strings)), shared_strings)
 	FROM chunks WHERE id = data.chunk)`
 
+// maxSeriesColumns limits the key for chunks and seeks. SQLite plans their statements in quadratic
+// time, and refuses 1,000 conditions.
+const maxSeriesColumns = 256
+
 // canBeChunked reports whether a new file for the schema s is chunked. Columns get their ids with
 // the first version of a schema.
 func canBeChunked(s *metasrvpb.TableSchema) bool {
-	return s.GetVersion() > 0 && slices.Contains(s.GetPrimaryKey(), s.GetTimeIndex()) && !slices.ContainsFunc(s.GetColumns(), func(c *metasrvpb.Column) bool {
+	if s.GetVersion() == 0 || len(s.GetPrimaryKey()) > maxSeriesColumns || !slices.Contains(s.GetPrimaryKey(), s.GetTimeIndex()) {
+		return false
+	}
+	return !slices.ContainsFunc(s.GetColumns(), func(c *metasrvpb.Column) bool {
 		return c.GetId() == 0 || c.GetName() == s.GetTimeIndex() && c.GetType() != metasrvpb.DataType_DATA_TYPE_TIMESTAMP
 	})
 }

@@ -23,20 +23,28 @@ func (r *Replica) IsChunked() bool {
 // ReadUnchunkedSnapshot is like ReadSnapshot for a chunked replica, and converts the copy for
 // release 04c172bf. It needs free disk space.
 func (r *Replica) ReadUnchunkedSnapshot(ctx context.Context, read func(io.Reader) error) error {
+	path, err := r.unchunkedSnapshot(ctx)
+	if err != nil {
+		return fmt.Errorf("convert region %s for a datanode that is not upgraded: %w", r.region, err)
+	}
+	defer func() { _ = os.Remove(path) }() // the next start deletes leftover files
+	return readFile(path, read)
+}
+
+// unchunkedSnapshot is like Snapshot for a chunked replica, and converts the copy to format 3.
+func (r *Replica) unchunkedSnapshot(ctx context.Context) (path string, err error) {
 	const keyAndIndexBytes = 256
 	rowBytes := uint64(keyAndIndexBytes + len(r.table.Load().names))
 	if err := r.store.folder.CheckRoomForCopy(2*r.Size() + r.State().Rows*rowBytes); err != nil {
-		return fmt.Errorf("convert region %s for a datanode that is not upgraded: %w", r.region, err)
+		return "", err
 	}
-	path, err := r.Snapshot(ctx)
-	if err != nil {
-		return err
+	if path, err = r.Snapshot(ctx); err != nil {
+		return "", err
 	}
-	defer func() { _ = os.Remove(path) }() // the next start deletes leftover files
 	if err := unchunkFile(ctx, path); err != nil {
-		return fmt.Errorf("convert region %s for a datanode that is not upgraded: %w", r.region, err)
+		return "", errors.Join(err, os.Remove(path))
 	}
-	return readFile(path, read)
+	return path, nil
 }
 
 func unchunkFile(ctx context.Context, path string) (err error) {

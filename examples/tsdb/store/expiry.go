@@ -56,12 +56,12 @@ func (r *Replica) NextExpiry(ctx context.Context, now time.Time) (rows *tsdbpb.R
 		var last sql.NullInt64
 		var count uint32
 		err = f.reader.QueryRowContext(ctx, fmt.Sprintf("SELECT max(t), count(*) FROM (SELECT %s AS t FROM %s WHERE t < ? ORDER BY t LIMIT ?)",
-			t.timeColumn(), t.source()), cutoff, len(t.segments())*int(limit)+1).Scan(&last, &count)
-		if count <= uint32(len(t.segments()))*limit {
-			limit = 0 // the last step also deletes the rows that earlier steps left in other replicas
-		}
-		if last.Valid {
+			t.timeColumn(), t.source()), cutoff, limit+1).Scan(&last, &count)
+		switch {
+		case count > limit:
 			rows = &tsdbpb.RowBatch{ExpireBefore: proto.Int64(last.Int64 + 1), ExpireLimit: limit}
+		case count > 0: // the last step also deletes the rows that earlier steps left in other replicas
+			rows = &tsdbpb.RowBatch{ExpireBefore: &cutoff}
 		}
 		return err
 	})
@@ -96,22 +96,38 @@ func (t *table) expiredRows(g segment, step *tsdbpb.RowBatch, condition string) 
 
 // expireRows applies a record with expire_before. If undoable is set, it saves the deleted rows.
 func (r *Replica) expireRows(ctx context.Context, tx *sql.Tx, s *State, record *tsdbpb.LogRecord, undoable bool) error {
-	t := r.table.Load()
+	var undoSeq uint64
+	if undoable {
+		undoSeq = record.GetSeq()
+	}
+	n, err := r.deleteExpired(ctx, tx, record.GetRows(), "true", undoSeq)
+	s.Rows -= min(s.Rows, n)
+	return err
+}
+
+// deleteExpired applies a batch with expire_before to the rows that meet condition, and counts them.
+// Unless undoSeq is 0, it saves them for a rollback of that write.
+func (r *Replica) deleteExpired(ctx context.Context, tx *sql.Tx, step *tsdbpb.RowBatch, condition string, undoSeq uint64) (deleted uint64, err error) {
+	t, rest := r.table.Load(), proto.CloneOf(step)
 	for _, g := range t.segments() {
-		expired := t.expiredRows(g, record.GetRows(), "true")
-		if undoable {
+		expired := t.expiredRows(g, rest, condition)
+		if undoSeq > 0 {
 			columns := commaList(t.undoColumns(g))
-			if err := execAll(ctx, tx, fmt.Sprintf("INSERT INTO %s (seq, %s) SELECT %d, %s %s", g.undo, columns, record.GetSeq(), columns, expired)); err != nil {
-				return err
+			if err := execAll(ctx, tx, fmt.Sprintf("INSERT INTO %s (seq, %s) SELECT %d, %s %s", g.undo, columns, undoSeq, columns, expired)); err != nil {
+				return 0, err
 			}
 		}
 		n, err := rowsAffected(tx.ExecContext(ctx, "DELETE "+expired))
 		if err != nil {
-			return err
+			return 0, err
 		}
-		s.Rows -= min(s.Rows, n)
+		if deleted += n; step.GetExpireLimit() > 0 { // the segments share the limit, so all layouts keep pace
+			if rest.ExpireLimit -= uint32(n); rest.GetExpireLimit() == 0 {
+				break
+			}
+		}
 	}
-	return r.deleteEmptyChunks(ctx, tx)
+	return deleted, r.deleteEmptyChunks(ctx, tx)
 }
 
 // FreeExpiredSpace deletes log records whose rows have all expired, and shrinks the file. A file

@@ -28,14 +28,9 @@ func (r *Replica) ExpireLocally(ctx context.Context, now time.Time) (deleted boo
 		if step.ExpireBefore = &cutoff; !expires {
 			return nil
 		}
-		for _, g := range t.segments() {
-			n, err := rowsAffected(tx.ExecContext(ctx, "DELETE "+t.expiredRows(g, step, condition)))
-			if err != nil {
-				return err
-			}
-			s.Rows, deleted = s.Rows-min(s.Rows, n), deleted || n > 0
-		}
-		return r.deleteEmptyChunks(ctx, tx)
+		n, err := r.deleteExpired(ctx, tx, step, condition, 0)
+		s.Rows, deleted = s.Rows-min(s.Rows, n), n > 0
+		return err
 	})
 	return deleted && err == nil, err
 }

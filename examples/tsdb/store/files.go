@@ -46,6 +46,8 @@ type sqliteFile struct {
 	writer, reader *sql.DB
 	// seeks has statements of reader.
 	seeks statementCache
+	// seriesCount is nil until a query needs it.
+	seriesCount atomic.Pointer[seriesCount]
 	// selectState and replaceState are nil until the first update. They are closed with writer.
 	selectState, replaceState *sql.Stmt
 	// tempStoreOnDisk is true while the writer connection keeps savepoint data on disk (temp_store

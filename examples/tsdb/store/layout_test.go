@@ -215,6 +215,21 @@ func (l *layouts) compare() {
 	for _, r := range l.sources() {
 		l.expect(r, seek, reduced(plan, all))
 	}
+	l.compareSorted(scan)
+}
+
+// compareSorted sorts the rows of q by the columns of the key, in any order.
+func (l *layouts) compareSorted(q *tsdbpb.QueryRequest) {
+	for _, i := range l.random.Perm(len(l.schema.PrimaryKey)) {
+		q.Order = append(q.Order, &tsdbpb.Order{Column: l.schema.PrimaryKey[i], Descending: l.random.IntN(2) == 0})
+	}
+	want := query(l.t, l.replica(0), q)
+	if q.Limit = l.random.Uint64N(4) * 10; q.Limit > 0 {
+		want = want[:min(len(want), int(q.Limit))]
+	}
+	if got := query(l.t, l.replica(1), q); fmt.Sprint(got) != fmt.Sprint(want) {
+		l.t.Fatalf("%v:\n%s", q, gocmp.Diff(want, got))
+	}
 }
 
 func reduced(plan *clientquery.Plan, rows [][]any) (result [][]any) {

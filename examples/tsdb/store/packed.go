@@ -14,13 +14,15 @@ import (
 )
 
 // packed has the values of some columns of a row. Each follows a varint with its column id and, in
-// the lowest kindBits, its protobuf wire type. NULL takes no space.
+// the lowest kindBits, its protobuf wire type. The ids ascend, and NULL takes no space.
 type packed []byte
 
 const (
 	kindBits, kindMask   = 2, 3
 	invalidPackedMessage = "the packed values of a row are invalid"
 )
+
+var errInvalidPacked = fmt.Errorf("%w: %s", ErrDamaged, invalidPackedMessage)
 
 func (p packed) withTag(id uint64, kind protowire.Type) packed {
 	return protowire.AppendVarint(p, id<<kindBits|uint64(kind))
@@ -48,42 +50,47 @@ func (p packed) with(id uint64, v driver.Value) packed {
 type packedValue []byte
 
 // eachPacked calls fn for the values in a blob from SQLite. NULL has none.
-func eachPacked(blob driver.Value, fn func(id uint64, v packedValue)) error {
+func eachPacked(blob driver.Value, fn func(id uint64, v packedValue) error) error {
+	var previous uint64
 	for p, _ := blob.([]byte); len(p) > 0; {
 		tag, n := protowire.ConsumeVarint(p)
 		size := -1
 		if kind := protowire.Type(tag & kindMask); n > 0 && kind <= protowire.BytesType {
 			size = protowire.ConsumeFieldValue(0, kind, p[n:])
 		}
-		if size < 0 {
-			return fmt.Errorf("%w: %s", ErrDamaged, invalidPackedMessage)
+		id := tag >> kindBits
+		if size < 0 || id <= previous {
+			return errInvalidPacked
 		}
-		fn(tag>>kindBits, p[:n+size])
-		p = p[n+size:]
+		if err := fn(id, p[:n+size]); err != nil {
+			return err
+		}
+		p, previous = p[n+size:], id
 	}
 	return nil
 }
 
 // as returns v as a value of an SQLite type.
-func (v packedValue) as(sqlType string) driver.Value {
+func (v packedValue) as(sqlType string) (driver.Value, error) {
 	tag, n := protowire.ConsumeVarint(v)
-	switch protowire.Type(tag & kindMask) {
-	case protowire.VarintType:
+	switch kind := protowire.Type(tag & kindMask); {
+	case kind == protowire.VarintType && sqlType == "INTEGER":
 		x, _ := protowire.ConsumeVarint(v[n:])
-		if sqlType == "REAL" {
-			return float64(protowire.DecodeZigZag(x))
-		}
-		return protowire.DecodeZigZag(x)
-	case protowire.Fixed64Type:
+		return protowire.DecodeZigZag(x), nil
+	case kind == protowire.VarintType && sqlType == "REAL":
+		x, _ := protowire.ConsumeVarint(v[n:])
+		return float64(protowire.DecodeZigZag(x)), nil
+	case kind == protowire.Fixed64Type && sqlType == "REAL":
 		x, _ := protowire.ConsumeFixed64(v[n:])
-		return math.Float64frombits(x)
-	default:
+		return math.Float64frombits(x), nil
+	case kind == protowire.BytesType && sqlType == "TEXT":
+		x, _ := protowire.ConsumeString(v[n:])
+		return x, nil
+	case kind == protowire.BytesType && sqlType == "BLOB":
 		x, _ := protowire.ConsumeBytes(v[n:])
-		if sqlType == "TEXT" {
-			return string(x)
-		}
-		return x
+		return x, nil
 	}
+	return nil, errInvalidPacked
 }
 
 // registerFunctions adds the SQL functions for packed values to all later connections.
@@ -97,10 +104,11 @@ var registerFunctions = sync.OnceValue(func() error {
 func unpack(_ *sqlite.FunctionContext, args []driver.Value) (result driver.Value, err error) {
 	wanted, _ := args[1].(int64)
 	sqlType, _ := args[2].(string)
-	err = eachPacked(args[0], func(id uint64, v packedValue) {
+	err = eachPacked(args[0], func(id uint64, v packedValue) (err error) {
 		if int64(id) == wanted {
-			result = v.as(sqlType)
+			result, err = v.as(sqlType)
 		}
+		return err
 	})
 	return result, err
 }
@@ -109,7 +117,11 @@ func unpack(_ *sqlite.FunctionContext, args []driver.Value) (result driver.Value
 func mergePacked(_ *sqlite.FunctionContext, blobs []driver.Value) (driver.Value, error) {
 	values, merged := map[uint64]packedValue{}, []byte{}
 	for _, blob := range blobs {
-		if err := eachPacked(blob, func(id uint64, v packedValue) { values[id] = v }); err != nil {
+		err := eachPacked(blob, func(id uint64, v packedValue) error {
+			values[id] = v
+			return nil
+		})
+		if err != nil {
 			return nil, err
 		}
 	}

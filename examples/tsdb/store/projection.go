@@ -66,10 +66,11 @@ func (p *projection) decode(stored []any) (_ []any, err error) {
 		p.row[position] = stored[i]
 	}
 	for _, blob := range stored[len(p.plain):] {
-		err := eachPacked(blob, func(id uint64, v packedValue) {
+		err := eachPacked(blob, func(id uint64, v packedValue) (err error) {
 			for _, position := range p.packed[id] {
-				p.row[position] = v.as(sqlTypes[p.columns[position].GetType()])
+				p.row[position], err = v.as(sqlTypes[p.columns[position].GetType()])
 			}
+			return err
 		})
 		if err != nil {
 			return nil, err

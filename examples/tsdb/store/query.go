@@ -94,7 +94,7 @@ func (r *Replica) executeQuery(ctx context.Context, q *tsdbpb.QueryRequest, a *r
 		if err := table.checkNamesAreCurrent(q.GetRoute()); err != nil {
 			return err
 		}
-		statement, columns, err := table.querySQL(q)
+		statement, columns, err := table.querySQL(ctx, f, q)
 		if err != nil {
 			return err
 		}

@@ -1,13 +1,18 @@
 package store
 
 import (
+	"context"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
+
+// maxFixedColumns limits the filters from which a seek starts. SQLite joins at most 64 tables.
+const maxFixedColumns = 32
 
 // seriesEnd stands for the first or the latest rows of each series.
 type seriesEnd struct {
@@ -22,7 +27,7 @@ func (t *table) seriesTime() int {
 	if t.chunked {
 		return t.index[t.schema.GetTimeIndex()]
 	}
-	if key := t.base.GetPrimaryKey(); len(key) > 1 {
+	if key := t.base.GetPrimaryKey(); len(key) > 1 && len(key) <= maxSeriesColumns {
 		if i := t.index[key[len(key)-1]]; t.schema.GetColumns()[i].GetType() == metasrvpb.DataType_DATA_TYPE_TIMESTAMP {
 			return i
 		}
@@ -30,11 +35,29 @@ func (t *table) seriesTime() int {
 	return -1
 }
 
+// endsToSeek returns the ends of the series that decide the result of q, or nil for a scan.
+func (s *selection) endsToSeek(ctx context.Context, f *sqliteFile, q *tsdbpb.QueryRequest) (ends []seriesEnd, err error) {
+	switch t, limit := s.table, q.GetLimit(); {
+	case t.seriesTime() < 0:
+	case q.GetReduction() != nil && len(s.order) == 0 && limit == 0:
+		ends = t.neededEnds(q.GetReduction())
+	case len(s.order) > 0 && limit > 0 && limit <= math.MaxUint32 && len(t.segments()) == 1 && s.namesSeries():
+		top := &tsdbpb.Reduction{RowsPerGroup: uint32(limit)}
+		for _, o := range s.order {
+			top.OrderBy = append(top.OrderBy, &tsdbpb.SortKey{Term: &tsdbpb.Term{Column: o.GetColumn()}, Descending: o.GetDescending()})
+		}
+		ends = t.neededEnds(top)
+	}
+	if ends != nil && !s.namesSeries() {
+		if cheaper, err := s.seeksAreCheaper(ctx, f); !cheaper {
+			return nil, err
+		}
+	}
+	return ends, nil
+}
+
 // neededEnds returns the ends of the series that decide the result of r, or nil if any row may.
 func (t *table) neededEnds(r *tsdbpb.Reduction) (ends []seriesEnd) {
-	if t.seriesTime() < 0 {
-		return nil
-	}
 	timeName := t.schema.GetColumns()[t.seriesTime()].GetName()
 	varies := func(term *tsdbpb.Term) bool { // within a series
 		return term.GetColumn() == timeName || !slices.Contains(t.schema.GetPrimaryKey(), term.GetColumn())
@@ -74,13 +97,18 @@ type seek struct {
 	key             []string
 }
 
-// seekSQL returns a statement that selects the given ends of each series, and maybe other rows.
-func (s *selection) seekSQL(ends []seriesEnd) fragment {
+func newSeek(s *selection) seek {
 	t, key := s.table, s.table.baseKey()
 	k := seek{selection: s, index: baseSegment.data, key: key[:len(key)-1], position: key[len(key)-1]}
 	if t.chunked {
 		k.index, k.key, k.position = "chunks", t.chunkKey(), "max_time"
 	}
+	return k
+}
+
+// seekSQL returns a statement that selects the given ends of each series, and maybe other rows.
+func (s *selection) seekSQL(ends []seriesEnd) fragment {
+	t, k := s.table, newSeek(s)
 	var parts []fragment
 	for _, end := range ends {
 		parts = append(parts, k.endSQL(end))
@@ -88,14 +116,19 @@ func (s *selection) seekSQL(ends []seriesEnd) fragment {
 	if len(t.segments()) > 1 { // its key has the time before the added columns
 		parts = append(parts, compose(s.selectSQL()+" FROM "+extendedSegment.data+" WHERE %s", s.where(t.valueSQL)))
 	}
-	return compose("WITH RECURSIVE series ("+joinColumns(k.key, "series_%[1]s", ", ")+") AS (%s) %s", k.seriesSQL(), joinFragments(parts, " UNION ALL "))
+	return k.withSeries(compose("%s"+s.orderSQL(false), joinFragments(parts, " UNION ALL ")))
+}
+
+// withSeries defines the table "series" for a statement.
+func (k seek) withSeries(statement fragment) fragment {
+	return compose("WITH RECURSIVE series ("+joinColumns(k.key, "series_%[1]s", ", ")+") AS (%s) %s", k.seriesSQL(), statement)
 }
 
 // seriesSQL returns a recursive query for the key of each series. It begins once for each value
 // that the filters allow in the first columns, and then jumps from series to series.
 func (k seek) seriesSQL() fragment {
 	lists, fixed, first, hasList := []fragment{{text: "(SELECT 1)"}}, 0, "true", false
-	for ; fixed < len(k.key); fixed++ {
+	for ; fixed < min(len(k.key), maxFixedColumns); fixed++ {
 		name := k.key[fixed]
 		values := k.allowedValues(name)
 		if len(values) == 0 || len(values) > 1 && hasList {
@@ -146,7 +179,11 @@ func (k seek) endSQL(end seriesEnd) fragment {
 			}
 			return "+" + t.valueSQL(i)
 		})
-		return compose(t.rowsByKeySQL()+" WHERE "+joinColumns(k.key, "%[1]s = series_%[1]s", " AND ")+" AND "+t.betweenSQL(from, to)+" AND %s", filters)
+		ofSeries, between := " WHERE "+joinColumns(k.key, "%[1]s = series_%[1]s", " AND "), t.betweenSQL(from, to)
+		if t.chunked && to != fmt.Sprint(int64(math.MaxInt64)) { // skips the later chunks
+			between += " AND max_time <= (SELECT coalesce(min(max_time), " + to + ") FROM chunks" + ofSeries + " AND max_time >= " + to + ")"
+		}
+		return compose(t.rowsByKeySQL()+ofSeries+" AND "+between+" AND %s", filters)
 	}
 	direction, bound, selected := "%[1]s", "max(at) + ", rows(from, "bound")
 	if end.latest {

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"context"
 	"fmt"
 	"math"
 	"slices"
@@ -54,48 +55,31 @@ type condition struct {
 	test       fragment
 }
 
-// selection has the columns and the filters of a query.
+// selection has the columns, the filters and the order of a query.
 type selection struct {
 	*projection
 	table      *table
 	conditions []condition
+	order      []*tsdbpb.Order
 }
 
 // querySQL translates q to an SQLite statement. With a reduction, it selects at least the rows that
 // decide the result.
-func (t *table) querySQL(q *tsdbpb.QueryRequest) (fragment, *projection, error) {
+func (t *table) querySQL(ctx context.Context, f *sqliteFile, q *tsdbpb.QueryRequest) (fragment, *projection, error) {
 	s, err := t.newSelection(q)
 	if err != nil {
 		return fragment{}, nil, err
 	}
-	var order []string
-	top := &tsdbpb.Reduction{RowsPerGroup: uint32(q.GetLimit())}
-	for _, o := range q.GetOrder() {
-		i, ok := t.index[o.GetColumn()]
-		if !ok {
-			return fragment{}, nil, unknownColumnError("order", o.GetColumn())
-		}
-		if order = append(order, t.valueSQL(i)); o.GetDescending() {
-			order[len(order)-1] += " DESC"
-		}
-		top.OrderBy = append(top.OrderBy, &tsdbpb.SortKey{Term: &tsdbpb.Term{Column: o.GetColumn()}, Descending: o.GetDescending()})
+	ends, err := s.endsToSeek(ctx, f, q)
+	if err != nil {
+		return fragment{}, nil, err
 	}
-	var ends []seriesEnd
-	switch limit := q.GetLimit(); {
-	case q.GetReduction() != nil && order == nil && limit == 0:
-		ends = t.neededEnds(q.GetReduction())
-	case order != nil && limit > 0 && limit <= math.MaxUint32 && len(t.segments()) == 1 && s.namesSeries():
-		ends = t.neededEnds(top)
-	}
-	statement := s.scanSQL(order != nil && q.GetOrder()[0].GetColumn() == t.schema.GetTimeIndex())
+	statement := s.scanSQL()
 	if ends != nil {
 		if seek := s.seekSQL(ends); len(seek.args) <= maxFilterValues {
 			statement = seek
 			statement.isCached = len(seek.text) <= maxCachedStatementBytes
 		}
-	}
-	if order != nil {
-		statement.text += " ORDER BY " + commaList(order)
 	}
 	if limit := q.GetLimit(); limit > 0 {
 		statement.text += fmt.Sprint(" LIMIT ", min(limit, math.MaxInt64))
@@ -112,7 +96,12 @@ func (t *table) newSelection(q *tsdbpb.QueryRequest) (*selection, error) {
 	if err != nil {
 		return nil, err
 	}
-	s, count := &selection{projection: p, table: t}, 0
+	s, count := &selection{projection: p, table: t, order: q.GetOrder()}, 0
+	for _, o := range s.order {
+		if _, ok := t.index[o.GetColumn()]; !ok {
+			return nil, unknownColumnError("order", o.GetColumn())
+		}
+	}
 	for _, f := range q.GetFilters() {
 		i, ok := t.index[f.GetColumn()]
 		if !ok {
@@ -138,19 +127,71 @@ func (t *table) newSelection(q *tsdbpb.QueryRequest) (*selection, error) {
 	return s, nil
 }
 
-// scanSQL selects all rows that pass the filters. SQLite has no statistics, so for a chunked file
-// scanSQL chooses between the key and the index of the time.
-func (s *selection) scanSQL(sortsByTime bool) fragment {
+// scanSQL selects all rows that pass the filters.
+func (s *selection) scanSQL() fragment {
 	t := s.table
-	source, bounds := t.source(), "true"
-	if t.chunked {
+	source, bounds, byChunks := t.source(), "true", false
+	switch {
+	case !t.chunked:
+	case s.prefersTimeIndex():
+		source = "data INDEXED BY data_time CROSS JOIN chunks NOT INDEXED ON id = chunk"
+	default:
 		source, bounds = t.rowsByKeySQL(), t.betweenSQL(s.timeRange())
-		filtersTime := slices.ContainsFunc(s.conditions, func(c condition) bool { return c.column == t.seriesTime() })
-		if (sortsByTime || filtersTime) && s.allowedValues(t.chunkKey()[0]) == nil {
-			source, bounds = "data INDEXED BY data_time CROSS JOIN chunks NOT INDEXED ON id = chunk", "true"
+		if byChunks = len(t.addedKey) == 0; byChunks {
+			bounds += " AND " + s.noAddedKeySQL()
 		}
 	}
-	return compose(s.selectSQL()+" FROM "+source+" WHERE "+bounds+" AND %s", s.where(t.valueSQL))
+	return compose(s.selectSQL()+" FROM "+source+" WHERE "+bounds+" AND %s"+s.orderSQL(byChunks), s.where(t.valueSQL))
+}
+
+// noAddedKeySQL returns a condition for a table without added key columns. It lets SQLite search
+// the times in chunks_key, if filters list the rest of the key. Otherwise the sign avoids a sort.
+func (s *selection) noAddedKeySQL() string {
+	if slices.ContainsFunc(s.table.chunkKey(), func(name string) bool { return name != addedKeyColumn && s.allowedValues(name) == nil }) {
+		return "+" + addedKeyColumn + " = x''"
+	}
+	return addedKeyColumn + " = x''"
+}
+
+// prefersTimeIndex chooses the index for a scan of a chunked file. SQLite has no statistics.
+func (s *selection) prefersTimeIndex() bool {
+	t := s.table
+	first, at := t.chunkKey()[0], t.timeColumn()
+	sortsBy := func(name string) bool { return len(s.order) > 0 && t.names[t.index[s.order[0].GetColumn()]] == name }
+	hasRange := func(name string) bool {
+		return s.allowedValues(name) != nil || s.hasFilter(name, condition.isLowerBound) && s.hasFilter(name, condition.isUpperBound)
+	}
+	switch {
+	case s.allowedValues(first) != nil:
+		return false
+	case t.baseKey()[0] == at:
+		return true
+	case hasRange(first):
+		return false
+	}
+	return hasRange(at) || sortsBy(at) || s.hasFilter(at, condition.isBound) && !sortsBy(first)
+}
+
+// orderSQL returns the clause ORDER BY, or "". With byChunks, it sorts the times of one series by
+// their chunks first. That is the same order, and SQLite finds it in chunks_key.
+func (s *selection) orderSQL(byChunks bool) string {
+	if len(s.order) == 0 {
+		return ""
+	}
+	t := s.table
+	var terms, sorted []string
+	varies := func(name string) bool { return !slices.Contains(sorted, name) && len(s.allowedValues(name)) != 1 }
+	for _, o := range s.order {
+		value, direction := t.valueSQL(t.index[o.GetColumn()]), ""
+		if o.GetDescending() {
+			direction = " DESC"
+		}
+		if sorted = append(sorted, value); byChunks && value == t.timeColumn() && !slices.ContainsFunc(t.baseKey(), varies) {
+			terms = append(terms, addedKeyColumn+direction, "max_time"+direction, "min_time"+direction)
+		}
+		terms = append(terms, value+direction)
+	}
+	return " ORDER BY " + commaList(terms)
 }
 
 // rowsByKeySQL returns the operand of FROM that reads the base segment in the order of its key.
@@ -190,16 +231,21 @@ func (s *selection) allowedValues(name string) []any {
 	return nil
 }
 
-// namesSeries reports whether a filter lists the values of the first key column.
+// hasFilter reports whether an SQLite column has a filter of some kind.
+func (s *selection) hasFilter(name string, kind func(condition) bool) bool {
+	return slices.ContainsFunc(s.conditions, func(c condition) bool { return s.table.names[c.column] == name && kind(c) })
+}
+
+// namesSeries reports whether a filter lists the values of the first column of a series.
 func (s *selection) namesSeries() bool {
-	return s.table.hasPrimaryKey() && s.allowedValues(s.table.baseKey()[0]) != nil
+	return s.allowedValues(newSeek(s).key[0]) != nil
 }
 
 // timeRange returns two numbers between which the filters keep seriesTime.
 func (s *selection) timeRange() (string, string) {
 	from, to := int64(math.MinInt64), int64(math.MaxInt64)
 	for _, c := range s.conditions {
-		if c.column != s.table.seriesTime() || len(c.test.args) == 0 || c.comparison == tsdbpb.Comparison_COMPARISON_NE {
+		if c.column != s.table.seriesTime() || !c.isBound() {
 			continue
 		}
 		var times []int64
@@ -214,6 +260,11 @@ func (s *selection) timeRange() (string, string) {
 		}
 	}
 	return fmt.Sprint(from), fmt.Sprint(to)
+}
+
+// isBound reports whether c limits its column on at least one side.
+func (c condition) isBound() bool {
+	return len(c.test.args) > 0 && c.comparison != tsdbpb.Comparison_COMPARISON_NE
 }
 
 func (c condition) isLowerBound() bool {

@@ -33,12 +33,24 @@ func (r *Replica) copyInto(ctx context.Context, dir string) error {
 	if err := r.store.folder.CheckRoomForCopy(r.Size()); err != nil {
 		return err
 	}
-	path, err := r.Snapshot(ctx)
+	path, err := r.readableSnapshot(ctx)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = os.Remove(path) }() // it is left only after a failure
 	return os.Rename(path, filepath.Join(dir, fileName(r.region, r.id)))
+}
+
+// readableSnapshot is Snapshot for operators, who can't unpack values with SQLite's tools. A failed
+// conversion must not keep the replica from following its leader.
+func (r *Replica) readableSnapshot(ctx context.Context) (path string, err error) {
+	if r.IsChunked() {
+		if path, err = r.unchunkedSnapshot(ctx); err == nil {
+			return path, nil
+		}
+		r.store.logger.Warn("the copy in the rollback folder stays chunked", "region_id", r.region, "error", err)
+	}
+	return r.Snapshot(ctx)
 }
 
 // encodeLog writes a line of JSON for each record from next on.
@@ -49,7 +61,7 @@ func (r *Replica) encodeLog(ctx context.Context, next uint64, w io.Writer) error
 			return cmp.Or(err, fmt.Errorf("the log lacks record %d", next))
 		}
 		for _, record := range records {
-			line, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(record)
+			line, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(DenseRecord(record))
 			if err != nil {
 				return err
 			}

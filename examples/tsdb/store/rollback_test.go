@@ -1,8 +1,6 @@
 package store_test
 
 import (
-	"database/sql"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -15,7 +13,11 @@ import (
 
 func TestSaveRollback(t *testing.T) {
 	t.Parallel()
-	r := create(t, open(t, t.TempDir()), definition(keyed()))
+	testSaveRollback(t, create(t, open(t, t.TempDir()), definition(keyed())))
+	testSaveRollback(t, create(t, open(t, t.TempDir()), definition(firstVersion(keyed()))))
+}
+
+func testSaveRollback(t *testing.T, r *store.Replica) {
 	save := func() string {
 		dir := t.TempDir()
 		if err := r.SaveRollback(t.Context(), store.Position{Epoch: 2, Seq: 1}, dir); err != nil {
@@ -24,10 +26,12 @@ func TestSaveRollback(t *testing.T) {
 		return dir
 	}
 	for _, host := range []string{"a", "b", "c"} {
-		write(t, r, host, rowsOf(t, keyed(), []any{host, int64(1), 0.5}))
+		rows := rowsOf(t, keyed(), []any{host, int64(1), 0.5})
+		rows.Columns[2].SparseRows = []uint32{0}
+		write(t, r, host, rows)
 	}
 	lines, err := os.ReadFile(filepath.Join(save(), "writes.jsonl"))
-	if hosts := regexp.MustCompile(`"[abc]"`).FindAllString(string(lines), -1); fmt.Sprint(hosts) != `["b" "c"]` {
+	if hosts := regexp.MustCompile(`"[abc]"`).FindAllString(string(lines), -1); fmt.Sprint(hosts) != `["b" "c"]` || strings.Contains(string(lines), "sparse") {
 		t.Errorf("saved: %s, %v", lines, err)
 	}
 
@@ -36,12 +40,7 @@ func TestSaveRollback(t *testing.T) {
 		t.Fatal(err)
 	}
 	copies, _ := filepath.Glob(filepath.Join(save(), "*.db"))
-	db, err := sql.Open("sqlite", strings.Join(copies, ","))
-	if err != nil {
-		t.Fatal(err)
-	}
-	var rows int
-	if err := errors.Join(db.QueryRowContext(t.Context(), "SELECT count(*) FROM data").Scan(&rows), db.Close()); err != nil || rows != 4 {
-		t.Errorf("the copy has %d rows: %v", rows, err)
+	if rows := numberIn(t, strings.Join(copies, ","), "SELECT count(c0) FROM data WHERE c2 = 0.5"); rows != 4 {
+		t.Errorf("the copy has %d rows", rows)
 	}
 }

@@ -16,7 +16,7 @@ func (r *Replica) SampleRows(ctx context.Context, names []string, limit int) (sa
 	defer cancel()
 	defer context.AfterFunc(r.lifetimeContext(), cancel)()
 	err = r.withFile(func(f *sqliteFile) error {
-		statement, p, err := r.table.Load().querySQL(&tsdbpb.QueryRequest{Columns: names})
+		statement, p, err := r.table.Load().querySQL(ctx, f, &tsdbpb.QueryRequest{Columns: names})
 		if err != nil {
 			return err
 		}

@@ -83,6 +83,11 @@ func (r *Replica) deleteWrittenRows(ctx context.Context, tx *sql.Tx, rows *tsdbp
 
 // remove deletes the stored rows with the keys of p, and counts them.
 func (p segmentRows) remove(ctx context.Context, tx *sql.Tx) (int, error) {
+	if p.table.chunked { // packRows has created chunks for the rows that are not stored
+		if _, err := p.exec(ctx, tx, "INSERT OR IGNORE INTO emptied_chunks", []string{chunkColumn}, ""); err != nil {
+			return 0, err
+		}
+	}
 	key := p.table.key(p.segment)
 	return p.exec(ctx, tx, "DELETE FROM "+p.data+" WHERE ("+commaList(key)+") IN (SELECT * FROM (", key, "))")
 }

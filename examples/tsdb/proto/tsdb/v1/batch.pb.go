@@ -35,7 +35,7 @@ type RowBatch struct {
 	Merge bool `protobuf:"varint,4,opt,name=merge,proto3" json:"merge,omitempty"`
 	// Only in a log record without rows: it deletes the rows whose time index is earlier than this.
 	ExpireBefore *int64 `protobuf:"fixed64,5,opt,name=expire_before,json=expireBefore,proto3,oneof" json:"expire_before,omitempty"`
-	// With expire_before: delete only this many rows of each segment, oldest first. 0: all of them.
+	// With expire_before: delete only this many rows, which each replica chooses. 0: all of them.
 	// Release 04c172bf ignores it, and so deletes the rows of the following records early.
 	ExpireLimit   uint32 `protobuf:"varint,6,opt,name=expire_limit,json=expireLimit,proto3" json:"expire_limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
