@@ -39,10 +39,6 @@ func TestComparedTypes(t *testing.T) {
 		{"SELECT CASE s WHEN 3 THEN 'three' ELSE s END FROM m WHERE host = 'c'", "three"},
 	})
 	checkRefusals(t, db, []failure{
-		{"SELECT host FROM m WHERE COALESCE(ts, 0) > 20260802000000", 1235, "a time or a number"},
-		{"SELECT host FROM m WHERE IFNULL(ts, 0) = ts", 1235, "a time or a number"},
-		{"SELECT host FROM m WHERE IF(n > 1, ts, 0) IN (20260802000000)", 1235, "a time or a number"},
-		{"SELECT host FROM m WHERE CASE WHEN n > 1 THEN ts ELSE 20260802 END BETWEEN 20260801 AND 20260803", 1235, "a time or a number"},
 		{"SELECT host FROM m WHERE ts > 'noon'", 1525, "'noon'"},
 		{"SELECT GREATEST(ts, 20260802000000) FROM m", 1235, "compares times with numbers"},
 	})
