@@ -174,7 +174,7 @@ func entryValue(c *tsdbpb.ColumnValues, entry int) any {
 // CheckShape checks that every column has a known type and one value for each row. Otherwise it
 // returns INVALID_ARGUMENT. After this check, Value can't fail.
 func CheckShape(b *tsdbpb.RowBatch) error {
-	rows := int(b.GetRowCount())
+	rows, omitted := int(b.GetRowCount()), 0
 	for _, c := range b.GetColumns() {
 		n, known := valueCount(c)
 		if !known {
@@ -187,6 +187,9 @@ func CheckShape(b *tsdbpb.RowBatch) error {
 		} else if n != rows {
 			return metasrv.InvalidArgument("rows", "column %q has %d values of type %s for %d rows",
 				c.GetName(), n, c.GetType(), rows)
+		}
+		if omitted += rows - n; omitted > maxOmittedNulls {
+			return metasrv.InvalidArgument("rows", "have more than %d NULLs in sparse columns", maxOmittedNulls)
 		}
 	}
 	return nil

@@ -11,6 +11,9 @@ import (
 	"github.com/metasrv/metasrv/router/partition"
 )
 
+// maxOmittedNulls limits the entries that Dense adds to a batch.
+const maxOmittedNulls = 4 << 20
+
 func isSparse(c *tsdbpb.ColumnValues) bool { return len(c.GetSparseRows()) > 0 }
 
 // hasValidRows reports whether the sparse rows of c ascend, and are in a batch of the given length.

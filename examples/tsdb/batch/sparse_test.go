@@ -23,6 +23,9 @@ func TestInvalidSparseColumnsAreRefused(t *testing.T) {
 	for name, err := range map[string]error{
 		"not nullable": check(false, 0, 3), "beyond the batch": check(true, 0, 4), "twice": check(true, 1, 1),
 		"descending": check(true, 2, 1), "too few values": check(true, 0, 1, 2),
+		"too many NULLs": batch.CheckShape(&tsdbpb.RowBatch{RowCount: 1 << 31, Columns: []*tsdbpb.ColumnValues{
+			{Type: metasrvpb.DataType_DATA_TYPE_INT64, Int64S: []int64{1}, SparseRows: []uint32{0}},
+		}}),
 	} {
 		if !errors.Is(err, metasrv.ErrInvalidArgument) {
 			t.Errorf("%s: got %v, want INVALID_ARGUMENT", name, err)

@@ -95,6 +95,12 @@ func TestChunkIsSplitOnlyAfterItsRows(t *testing.T) {
 	}
 	s.write(2) // the split at 1 has failed
 	s.expect(s.replica(0), -100, -50, -20, -10, 2)
+	want := []int64{-100, -50, -20, -10, 2}
+	for at := int64(10); at < 100; at += 3 {
+		s.write(at+2, at+1, at)
+		want = append(want, at, at+1, at+2)
+	}
+	s.expect(s.replica(0), want...)
 }
 
 func TestRowsReturnToTheTimesOfDeletedChunks(t *testing.T) {
@@ -103,12 +109,64 @@ func TestRowsReturnToTheTimesOfDeletedChunks(t *testing.T) {
 	s.write(-10)
 	s.rollBack()
 	s.commit()
-	s.write(-5, -60, -4)
+	s.write(-5)
+	s.expect(s.replica(0), -100, -50, -5)
+	s.write(-60, -4)
+	s.expect(s.replica(0), -100, -60, -50, -5, -4)
+	s.commit()
+	s.expire(-10)
+	s.rollBack()
+	s.commit()
 	s.expect(s.replica(0), -100, -60, -50, -5, -4)
 	s.expire(-10)
 	s.commit()
 	s.write(-70, -5)
 	s.expect(s.replica(0), -70, -5, -4)
+}
+
+func TestEarlierChunkIsSplitWithinItsTimes(t *testing.T) {
+	t.Parallel()
+	s := startSeries(t)
+	s.write(-10)
+	for range 20 {
+		s.write(-50)
+	}
+	s.write(-20, -10)
+	s.expect(s.replica(0), -100, -50, -20, -10)
+	for range 30 {
+		s.rollBack()
+		s.write(-10) // is the first time of an empty chunk
+	}
+	s.expect(s.replica(0), -100, -50, -10)
+}
+
+func TestWhichFilesAreChunked(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(*metasrvpb.TableSchema){
+		"time outside the key": func(s *metasrvpb.TableSchema) { s.PrimaryKey = []string{"host"} },
+		"column without an id": func(s *metasrvpb.TableSchema) { s.Columns[2].Id = 0 },
+		"time as an integer":   func(s *metasrvpb.TableSchema) { s.Columns[1].Type = typeInt },
+	} {
+		s := firstVersion(keyed())
+		if change(s); create(t, open(t, t.TempDir()), definition(s)).IsChunked() {
+			t.Errorf("%s: the file is chunked", name)
+		}
+	}
+}
+
+// The replica is newer than the first record, and its columns are not in the order of their ids.
+func TestRecordWithoutAKeyColumn(t *testing.T) {
+	t.Parallel()
+	s := nextVersion(keyed(), &metasrvpb.Column{Name: "tag", Type: typeString}, column("w", typeFloat))
+	s.PrimaryKey = append(s.PrimaryKey, "tag")
+	slices.Reverse(s.Columns)
+	r, rows := create(t, open(t, t.TempDir()), definition(s)), rowsOf(t, s, []any{2.5, "", 1.5, int64(1), "a"})
+	must(t, r.BindColumns(nil, rows))
+	write(t, r, "old", rowsOf(t, keyed(), []any{"a", int64(1), 0.5}))
+	write(t, r, "new", rows)
+	if got := fmt.Sprint(query(t, r, &tsdbpb.QueryRequest{Columns: []string{"v", "w"}})); got != "[[1.5 2.5]]" {
+		t.Errorf("got %s", got)
+	}
 }
 
 func TestFillFollowsRowsThroughChunks(t *testing.T) {
