@@ -69,7 +69,7 @@ type Config struct {
 	// cluster.DefaultTimeout.
 	Timeout time.Duration
 	Logger  *slog.Logger
-	// SQL has the limits of SQL statements.
+	// SQL has the limits of SQL statements. Its memory limit counts the heap of the whole process.
 	SQL engine.StatementLimits
 	// ShutdownDelay is how long a stopping frontend goes on serving while its health check fails.
 	ShutdownDelay time.Duration

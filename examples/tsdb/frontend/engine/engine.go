@@ -52,11 +52,12 @@ type Encryption struct {
 //
 // The server accepts every user and password, so the listener should be on a loopback address. The
 // engine keeps state in package variables, so a process should have only one Server at a time.
+// New also lowers Go's soft memory limit to fit the machine, and allows stacks of 1 GiB.
 func New(l net.Listener, store Store, encryption Encryption, logger *slog.Logger) (*Server, error) {
 	return NewWithLimits(l, store, encryption, StatementLimits{}, logger)
 }
 
-// NewWithLimits is like New, with other limits than the defaults.
+// NewWithLimits is like New, with other limits than the defaults. The caller validates them.
 func NewWithLimits(l net.Listener, store Store, encryption Encryption, limits StatementLimits, logger *slog.Logger) (*Server, error) {
 	applyGlobalSettings(logger)
 	limits = limits.withDefaults()

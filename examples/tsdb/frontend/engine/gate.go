@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	gms "github.com/dolthub/go-mysql-server"
-	"github.com/dolthub/go-mysql-server/server"
 	"github.com/dolthub/go-mysql-server/sql"
 	"github.com/dolthub/vitess/go/mysql"
 
@@ -32,6 +31,8 @@ type gate struct {
 	source   bufio.Reader
 	// packets has the unread part of the current command.
 	packets net.Buffers
+	// opensCursor is true if later commands fetch the result of the current command.
+	opensCursor bool
 }
 
 func gateOf(c *mysql.Conn) *gate { return c.ClientData.(*gate) }
@@ -124,9 +125,11 @@ func (g *gate) readPacket(length int, keep bool) error {
 
 // admit checks a complete command, and reserves the memory to parse it.
 func (g *gate) admit(command byte, packets [][]byte, size int64) error {
-	if id := packets[0][headerBytes:]; command == mysql.ComStmtClose && len(id) > 4 {
-		g.closeStatement(binary.LittleEndian.Uint32(id[1:]))
+	payload := packets[0][headerBytes:] // the command, the id of a prepared statement, and flags
+	if command == mysql.ComStmtClose && len(payload) > 4 {
+		g.closeStatement(binary.LittleEndian.Uint32(payload[1:]))
 	}
+	g.opensCursor = command == mysql.ComStmtExecute && len(payload) > 5 && payload[5] != mysql.NoCursor
 	if command != mysql.ComQuery && command != mysql.ComPrepare {
 		return g.account.Admit(size * syntax.BytesPerByte)
 	}
@@ -143,7 +146,7 @@ func (g *gate) admit(command byte, packets [][]byte, size int64) error {
 	case cost.HidesLines:
 		return sqlError(mysql.ERParseError, "42000", "a comment hides the rest of the statement, because its line ends in CR: end lines with LF or CRLF")
 	}
-	return g.account.Admit(cost.Bytes)
+	return g.account.Admit(cost.Bytes + cost.StackBytes)
 }
 
 // keepStatement counts a prepared statement against the memory budget.
@@ -169,34 +172,18 @@ func writeError(c *mysql.Conn, sequence byte, err error) error {
 	return err
 }
 
+// abortResult ends a result with an error packet, and discards the end that the protocol library
+// writes. Given the error, the library would close the connection without a message.
+func abortResult(c *mysql.Conn, cause error) error {
+	writer := (*bufio.Writer)(privateField(c, "bufferedWriter").UnsafePointer())
+	if writer == nil || writer.Flush() != nil {
+		return cause
+	}
+	writer.Reset(io.Discard)
+	return writeError(c, byte(privateField(c, "sequence").Uint()), cause)
+}
+
 // privateField returns a field of c for which the protocol library has no accessor.
 func privateField(c *mysql.Conn, name string) reflect.Value {
 	return reflect.ValueOf(c).Elem().FieldByName(name)
-}
-
-// newGatedListener returns a listener that puts each connection behind its gate at the login. That
-// is the only callback between the switch to TLS and the first command.
-func newGatedListener(c server.Config, l mysql.ListenerConfig, events server.ServerEventListener) (server.ProtocolListener, error) {
-	l.AuthServer = gatingAuthServer{l.AuthServer}
-	return server.MySQLProtocolListenerFactory(c, l, events)
-}
-
-type gatingAuthServer struct{ mysql.AuthServer }
-
-// AuthMethods implements mysql.AuthServer.
-func (s gatingAuthServer) AuthMethods() (methods []mysql.AuthMethod) {
-	for _, m := range s.AuthServer.AuthMethods() {
-		methods = append(methods, gatingAuthMethod{m})
-	}
-	return methods
-}
-
-type gatingAuthMethod struct{ mysql.AuthMethod }
-
-// HandleAuthPluginData implements mysql.AuthMethod.
-func (m gatingAuthMethod) HandleAuthPluginData(c *mysql.Conn, user string, challenge, response []byte, addr net.Addr) (mysql.Getter, error) {
-	data, err := m.AuthMethod.HandleAuthPluginData(c, user, challenge, response, addr)
-	g, reader := gateOf(c), (*bufio.Reader)(privateField(c, "bufferedReader").UnsafePointer())
-	g.source, *reader = *reader, *bufio.NewReader(g)
-	return data, err
 }

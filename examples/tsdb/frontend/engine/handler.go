@@ -18,6 +18,7 @@ import (
 	"go.opentelemetry.io/otel/trace/noop"
 
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/budget"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/syntax"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/spans"
 )
 
@@ -80,7 +81,12 @@ func (h *handler) checkTLS(c *mysql.Conn) error {
 func (h *handler) NewConnection(c *mysql.Conn) {
 	c.StatusFlags = initialStatusFlags()
 	c.ClientData = &gate{conn: c, limits: h.limits, account: h.memory.Open(), prepared: h.prepared}
-	h.conns.add(c)
+	if limit := h.memory.MaxConnections(); h.conns.add(c) > limit {
+		refusal := sqlError(mysql.ERConCount, "08004", "too many connections: --max-sql-memory admits %d", limit)
+		_ = writeError(c, 0, refusal) // the connection ends anyway
+		c.Close()
+	}
+	c.Conn = loginConn{c.Conn, c}
 	h.Handler.NewConnection(c)
 }
 
@@ -121,32 +127,26 @@ func (h *handler) guarded(c *mysql.Conn, command func() error) (err error) {
 }
 
 // execute runs a statement in its span.
-func (h *handler) execute(ctx context.Context, c *mysql.Conn, statement func(context.Context) error) error {
+func (h *handler) execute(ctx context.Context, c *mysql.Conn, send mysql.ResultSpoolFn, statement func(context.Context, mysql.ResultSpoolFn) error) error {
 	ctx, span := tracer.Start(context.WithValue(ctx, connKey{}, c.Conn), statementSpanName)
-	err := h.guarded(c, func() error { return statement(ctx) })
-	endSpan(span, err)
-	return err
-}
-
-// query runs a statement of the text protocol.
-func (h *handler) query(ctx context.Context, c *mysql.Conn, send mysql.ResultSpoolFn, statement func(context.Context, mysql.ResultSpoolFn) error) error {
-	hasSent := false
-	err := h.execute(ctx, c, func(ctx context.Context) error {
+	hasSent, hasCursor := false, gateOf(c).opensCursor
+	err := h.guarded(c, func() error {
 		return statement(ctx, func(r *sqltypes.Result, more bool) error {
 			hasSent = true
 			gateOf(c).account.Sent()
-			return send(withMySQLFloats(r), more)
+			return send(r, more)
 		})
 	})
-	if err != nil && hasSent { // the protocol library closes the connection, and doesn't say why
-		return errors.Join(err, c.FlushBuffer(), writeError(c, byte(privateField(c, "sequence").Uint()), err))
+	endSpan(span, err)
+	if err != nil && hasSent && !hasCursor {
+		return abortResult(c, err)
 	}
 	return err
 }
 
 // ComQuery implements mysql.Handler.
 func (h *handler) ComQuery(ctx context.Context, c *mysql.Conn, query string, callback mysql.ResultSpoolFn) error {
-	return h.query(ctx, c, callback, func(ctx context.Context, send mysql.ResultSpoolFn) error {
+	return h.execute(ctx, c, formatting(callback), func(ctx context.Context, send mysql.ResultSpoolFn) error {
 		return h.Handler.ComQuery(ctx, c, query, send)
 	})
 }
@@ -154,14 +154,13 @@ func (h *handler) ComQuery(ctx context.Context, c *mysql.Conn, query string, cal
 // ComMultiQuery implements mysql.Handler. After an error it discards the remaining statements,
 // because the client treats the error as the end of the response.
 func (h *handler) ComMultiQuery(ctx context.Context, c *mysql.Conn, query string, callback mysql.ResultSpoolFn) (rest string, err error) {
-	err = h.query(ctx, c, callback, func(ctx context.Context, send mysql.ResultSpoolFn) (err error) {
-		rest, err = h.Handler.ComMultiQuery(ctx, c, query, send)
+	err = h.execute(ctx, c, formatting(callback), func(ctx context.Context, send mysql.ResultSpoolFn) (err error) {
+		if rest, err = h.Handler.ComMultiQuery(ctx, c, query, send); err != nil {
+			rest = ""
+		}
 		return err
 	})
-	if err != nil {
-		return "", err
-	}
-	return rest, nil
+	return rest, err
 }
 
 // ComPrepare implements mysql.Handler.
@@ -180,10 +179,11 @@ func (h *handler) ComPrepare(ctx context.Context, c *mysql.Conn, query string, p
 
 // ComStmtExecute implements mysql.Handler.
 func (h *handler) ComStmtExecute(ctx context.Context, c *mysql.Conn, prepare *mysql.PrepareData, callback func(*sqltypes.Result) error) error {
-	return h.execute(ctx, c, func(ctx context.Context) error {
-		return h.Handler.ComStmtExecute(ctx, c, prepare, func(r *sqltypes.Result) error {
-			gateOf(c).account.Sent()
-			return callback(r)
-		})
+	spool := func(r *sqltypes.Result, _ bool) error { return callback(r) }
+	return h.execute(ctx, c, spool, func(ctx context.Context, send mysql.ResultSpoolFn) error {
+		if err := gateOf(c).account.Reserve(syntax.Measure(prepare.PrepareStmt, h.limits.MaxDepth).StackBytes); err != nil {
+			return err
+		}
+		return h.Handler.ComStmtExecute(ctx, c, prepare, func(r *sqltypes.Result) error { return send(r, false) })
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"strconv"
 
+	"github.com/dolthub/vitess/go/mysql"
 	"github.com/dolthub/vitess/go/sqltypes"
 
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/expr"
@@ -23,4 +24,8 @@ func withMySQLFloats(r *sqltypes.Result) *sqltypes.Result {
 		}
 	}
 	return r
+}
+
+func formatting(send mysql.ResultSpoolFn) mysql.ResultSpoolFn {
+	return func(r *sqltypes.Result, more bool) error { return send(withMySQLFloats(r), more) }
 }

@@ -22,15 +22,14 @@ func (s *Server) Close() error {
 func (s *Server) Shutdown(ctx context.Context) error {
 	err := s.server.Close()
 	<-s.done
-	s.conns.stopReading()
-	sm := s.server.SessionManager()
+	s.conns.stop(stopReading)
 	stop := context.AfterFunc(ctx, func() {
+		s.conns.stop(net.Conn.Close)
 		for _, p := range s.engine.ProcessList.Processes() {
-			_ = sm.KillConnection(p.Connection) // an error means that the connection has gone already
 			s.engine.ProcessList.Kill(p.Connection)
 		}
 	})
-	sm.WaitForClosedConnections()
+	s.server.SessionManager().WaitForClosedConnections()
 	stop()
 	if cerr := s.engine.Close(); err == nil && !errors.Is(cerr, context.Canceled) {
 		err = cerr
@@ -45,13 +44,15 @@ type connSet struct {
 	stopped bool
 }
 
-func (s *connSet) add(c *mysql.Conn) {
+// add returns the number of open connections.
+func (s *connSet) add(c *mysql.Conn) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.open[c.ConnectionID] = c.Conn
 	if s.stopped {
 		c.Close()
 	}
+	return len(s.open)
 }
 
 func (s *connSet) remove(c *mysql.Conn) {
@@ -60,13 +61,16 @@ func (s *connSet) remove(c *mysql.Conn) {
 	delete(s.open, c.ConnectionID)
 }
 
-// stopReading ends each connection when it waits for its next command. The end of a handler would
+// stopReading ends a connection when it waits for its next command. The end of a handler would
 // be too early, because the response is sent after that.
-func (s *connSet) stopReading() {
+func stopReading(conn net.Conn) error { return conn.SetReadDeadline(time.Now()) }
+
+// stop refuses new connections, and calls end for each open connection.
+func (s *connSet) stop(end func(net.Conn) error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stopped = true
 	for _, conn := range s.open {
-		_ = conn.SetReadDeadline(time.Now()) // it fails only for a closed connection
+		_ = end(conn) // it fails only for a closed connection
 	}
 }

@@ -26,18 +26,20 @@ func TestSizeAndDepthLimits(t *testing.T) {
 	connection := query(t, db, "SELECT CONNECTION_ID()")
 	const size, depth = "1153 (08S01): the statement has more than 1048576 bytes (--max-sql-size)", "500 levels deep (--max-sql-depth)"
 	for text, want := range map[string]string{
-		"1" + strings.Repeat(" ", 17<<20):                size,
-		nest("", "1", "+1", 600):                         depth,
-		"1 /*! " + strings.Repeat("+1", 600) + "*/":      depth,
-		nest("(", "1", strings.Repeat("+1", 60)+")", 10): depth,
-		nest("NOT ", "1", "", 600):                       depth,
-		nest("'a' ", "'b'", "", 600):                     depth,
-		nest("", "1", " AND 1", 600):                     depth,
-		nest("CASE WHEN 0 OR 1 THEN ", "1", " END", 600): depth,
-		nest("", "1, 2", " UNION SELECT 1, 2", 11):       depth,
-		nest("(SELECT ", "1", ")", 10):                   depth,
-		"1 FROM " + series("t a%[1]d", 12, ","):          depth,
-		"1 -- one\r+ 1\r":                                "ends in CR",
+		"1" + strings.Repeat(" ", 17<<20):                                                 size,
+		nest("", "1", "+1", 600):                                                          depth,
+		"1 /*! " + strings.Repeat("+1", 600) + "*/":                                       depth,
+		nest("(", "1", strings.Repeat("+1", 60)+")", 10):                                  depth,
+		nest("NOT ", "1", "", 600):                                                        depth,
+		nest("'a' ", "'b'", "", 600):                                                      depth,
+		nest("", "1", " AND 1", 600):                                                      depth,
+		nest("CASE WHEN 0 OR 1 THEN ", "1", " END", 600):                                  depth,
+		nest("", "1, 2", " UNION SELECT 1, 2", 11):                                        depth,
+		nest("(SELECT ", "1", "+1)", 5):                                                   depth,
+		nest("CASE WHEN 1 THEN ", "1", strings.Repeat("+1", 60)+" WHEN 0 THEN 0 END", 10): depth,
+		nest("(SELECT ", "1", ")", 10):                                                    depth,
+		"1 FROM " + series("t a%[1]d", 12, ","):                                           depth,
+		"1 -- one\r+ 1\r":                                                                 "ends in CR",
 	} {
 		for _, args := range [][]any{nil, {1}} { // with an argument, the statement is prepared
 			if _, err := db.Exec("SELECT "+text, args...); err == nil || !strings.Contains(err.Error(), want) {
@@ -49,6 +51,7 @@ func TestSizeAndDepthLimits(t *testing.T) {
 		t.Errorf("a long parameter: %v", err)
 	}
 	for _, text := range []string{
+		"CASE 0 " + series("WHEN %d THEN %d", 1000, " ") + " END", nest("EXISTS (SELECT ", "1", ")", 20), nest("(SELECT ", "1", " AS a)", 8),
 		nest("NOT ", "7", "", 400), nest("NOT ", "0", "", 401),
 		nest("", "1", "*1", 490), "7 IN (" + series("%[1]d", 5000, ",") + ")", series("7 = %[1]d", 5000, " OR "),
 		"'" + strings.Repeat("(''+", 600) + "' > '' -- one\r\n", "@@max_allowed_packet = 1048576", "CONNECTION_ID() = " + connection,
@@ -113,8 +116,23 @@ func TestMemoryLimit(t *testing.T) {
 		}
 	}
 	exec(t, db, "SELECT CONCAT(a.n, SPACE(2000)) FROM t a, t b WHERE b.n < 50") // 100 MB that stream
+	exec(t, db, "SELECT SPACE(500000) REGEXP 'a', JSON_LENGTH(JSON_QUOTE(SPACE(500000)))")
 	// The error also arrives after the first rows.
 	execFails(t, db, texts+" UNION SELECT ''", "--max-sql-memory")
+}
+
+func TestErrorAfterFirstRows(t *testing.T) {
+	db := open(t, serveAt(t, newMemoryStore()), "multiStatements=true")
+	exec(t, db, "SET @v = 'kept'; CREATE TABLE t (n BIGINT PRIMARY KEY); INSERT INTO t VALUES "+series("(%[1]d)", 1000, ","))
+	const failing = "SELECT IF(n = 900, (SELECT n FROM t), 1) FROM (SELECT n FROM t ORDER BY n LIMIT 1000) x WHERE "
+	for text, args := range map[string][]any{failing + "1; SET @v = 'changed'": nil, failing + "?": {1}} {
+		if rows, err := tryQuery(db, text, args...); rows == "" || err == nil || !strings.Contains(err.Error(), "1242") {
+			t.Errorf("%s: %d bytes of rows, %v", text, len(rows), err)
+		}
+		if got := query(t, db, "SELECT @v"); got != "kept" {
+			t.Errorf("after %s, the variable is %s", text, got)
+		}
+	}
 }
 
 func TestCountsInWellKnownBinary(t *testing.T) {
@@ -131,6 +149,13 @@ func TestMemoryOfSessions(t *testing.T) {
 	for i := range 100 { // a closed statement and a replaced value are free
 		query(t, db, fmt.Sprintf("SELECT ? IN (%s%d)", strings.Repeat("1,", 1000), i), 1)
 		exec(t, db, "SET @v = SPACE(500000)")
+	}
+	for i := range 300 { // the cache of a client
+		stmt, err := db.Prepare(fmt.Sprintf("SELECT n FROM t WHERE n > ? ORDER BY n LIMIT %d", i))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = stmt.Close() })
 	}
 	var err error
 	for i := 0; i < 1000 && err == nil; i++ {

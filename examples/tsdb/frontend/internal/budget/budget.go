@@ -56,6 +56,12 @@ func (b *Budget) limit() int64 { return cmp.Or(b.configured, b.usable()/2) }
 // WriteLimit returns the part of the budget that one write may use, in bytes.
 func (b *Budget) WriteLimit() int64 { return b.limit() / 3 * 2 }
 
+// bytesPerConnection is about twice the memory of an idle connection.
+const bytesPerConnection = 128 << 10
+
+// MaxConnections returns the number of SQL connections that leave room for statements.
+func (b *Budget) MaxConnections() int { return int(b.limit() / bytesPerConnection) }
+
 // limitGarbage lowers Go's memory limit. Without one, the heap doubles between two collections.
 func (b *Budget) limitGarbage() {
 	if limit := max(b.usable()/5*4, b.configured); limit < debug.SetMemoryLimit(-1) {

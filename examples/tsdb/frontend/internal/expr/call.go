@@ -15,8 +15,6 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/types"
 	"github.com/dolthub/vitess/go/mysql"
 	"github.com/shopspring/decimal"
-
-	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/budget"
 )
 
 // definition describes a function or an operator.
@@ -54,8 +52,6 @@ type Call struct {
 	isConstant, isStrict bool
 	// eager is the number of arguments up to the last one that is not "_".
 	eager int
-	// workFactor is the memory that the function needs for each byte of its arguments.
-	workFactor int64
 
 	// These fields belong to the current evaluation.
 	ctx        *sql.Context
@@ -104,7 +100,7 @@ func newCall(name string, d definition, args ...sql.Expression) (*Call, error) {
 	if params = required + optional; len(args) < len(required) || len(args) > len(params) && !repeats {
 		return nil, wrongParameterCount(name)
 	}
-	c := &Call{name: name, definition: d, args: make([]argument, len(args)), texts: textShape, isConstant: true, workFactor: workFactor(name)}
+	c := &Call{name: name, definition: d, args: make([]argument, len(args)), texts: textShape, isConstant: true}
 	for i, e := range args {
 		if types.IsTuple(e.Type()) {
 			return nil, Refuse("an operand with several columns", "compare the columns one by one, or use IN (SELECT …)")
@@ -178,7 +174,7 @@ func (c *Call) get(i int) Value {
 	a := &c.args[i]
 	if a.generation == 0 || a.generation != c.generation && !a.isConstant {
 		a.raw = c.check(evaluate(c.ctx, a.source, a.shape, c.row))
-		if c.argBytes += budget.Size(a.raw); !c.reserve(c.argBytes * c.workFactor) {
+		if c.argBytes += c.workBytes(i); !c.reserve(c.argBytes) {
 			a.raw = nil
 		}
 		a.generation, a.converted, a.convertedTo = c.generation, a.raw, a.kind

@@ -16,14 +16,22 @@ func (c *Call) reserve(bytes int64) bool {
 	return c.err == nil
 }
 
-func workFactor(name string) int64 {
-	switch {
-	case name == "in":
-		return 2
-	case strings.Contains(name, "json") || strings.HasPrefix(name, "regexp"):
-		return 128 // each character can become a node or a match
+// bytesPerNode is the memory for one element of a parsed document, path or pattern.
+const bytesPerNode = 128
+
+// workBytes estimates the memory that the function needs for the value of argument i.
+func (c *Call) workBytes(i int) int64 {
+	size := budget.Size(c.args[i].raw)
+	switch text, _ := c.args[i].raw.(string); {
+	case c.name == "in":
+		return 2 * size
+	case len(text) < 1<<10:
+	case i > 0 && (strings.Contains(c.name, "json") || strings.HasPrefix(c.name, "regexp")):
+		return bytesPerNode * size
+	case strings.Contains(c.name, "json") || strings.HasPrefix(c.name, "st_"):
+		return 16*size + bytesPerNode*int64(strings.Count(text, ",")+strings.Count(text, "[")+6*strings.Count(text, "{"))
 	}
-	return 16
+	return 16 * size
 }
 
 // checkAllocations precedes a function of the engine. Some allocate far more than their arguments.

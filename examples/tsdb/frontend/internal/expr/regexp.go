@@ -35,7 +35,7 @@ func regular(params string, flagsIndex int, result func(*Call) shape, eval func(
 		}
 		if key := [2]string{flags, source}; key != c.patternKey {
 			translated, err := translateRegexp(source, flags)
-			if !c.reserve(c.workFactor * int64(len(translated))) {
+			if !c.reserve(bytesPerNode * int64(len(translated))) {
 				return nil
 			}
 			if err == nil {

@@ -29,8 +29,8 @@ const (
 type Cost struct {
 	// Depth estimates the levels of the syntax tree.
 	Depth int
-	// Bytes estimates the memory.
-	Bytes int64
+	// Bytes estimates the memory of the syntax tree, and StackBytes the stack that traverses it.
+	Bytes, StackBytes int64
 	// HidesLines is true if a comment swallows the rest of the text, whose lines end in CR.
 	HidesLines bool
 }
@@ -42,36 +42,31 @@ type group struct {
 	maxOperators, maxTerms, maxInner int
 	// tables counts the links between tables.
 	tables, maxInnerTables int
-	// These are the most typings of a group in the select list, and in other clauses.
-	selectedTypings, otherTypings int
+	// Each WHEN restarts the chain of operators at caseStart. maxBranch is the longest such chain.
+	caseStart, maxBranch int
+	// typings estimates how often the engine derives the type of the innermost subquery. Each time
+	// counts as a level. asOperand is the count if an operator follows the last subquery.
+	typings, asOperand int
 	// clause is the keyword of the current clause, or empty in an expression.
-	clause                string
-	hasCase, afterOperand bool
+	clause, lastToken          string
+	inSelectList, afterOperand bool
 }
 
 func (g *group) depth() int { return levelDepth + g.maxOperators + g.maxTerms + g.maxInner }
 
-// enclose adds a group that has ended.
+// enclose adds a group that has ended. The engine derives the type of a selected subquery twice,
+// and four times if the subquery is an operand.
 func (g *group) enclose(inner *group) {
 	g.maxInner, g.maxInnerTables = max(g.maxInner, inner.depth()), max(g.maxInnerTables, inner.tables+inner.maxInnerTables)
-	if g.clause == "select" {
-		g.selectedTypings = max(g.selectedTypings, inner.typings())
-	} else {
-		g.otherTypings = max(g.otherTypings, inner.typings())
+	typings := min(max(1, inner.typings), math.MaxInt32/4)
+	switch {
+	case !g.inSelectList || inner.clause == "" || strings.EqualFold(g.lastToken, "exists"):
+	case g.clause != "" && (g.lastToken == "," || strings.EqualFold(g.lastToken, "select")):
+		typings, g.asOperand = 2*typings, 4*typings
+	default:
+		typings *= 4
 	}
-}
-
-// typings estimates how often the engine derives the type of the innermost subquery. It does so
-// twice for each enclosing select list, and four times for an operand. Each time counts as a level.
-func (g *group) typings() int {
-	if g.clause == "" {
-		return g.otherTypings
-	}
-	factor := 2
-	if g.maxOperators > 0 {
-		factor = 4
-	}
-	return max(1, g.otherTypings, factor*min(g.selectedTypings, math.MaxInt32/factor))
+	g.typings = max(g.typings, typings)
 }
 
 func (g *group) add(token string) {
@@ -82,23 +77,30 @@ func (g *group) add(token string) {
 	if !isOperand || g.afterOperand { // of two adjacent words, one is an operator
 		g.operators += levelDepth
 	}
-	switch g.afterOperand = isOperand; {
+	if !isOperand && token != "," {
+		g.typings = max(g.typings, g.asOperand)
+	}
+	g.afterOperand, g.lastToken, g.asOperand = isOperand, token, 0
+	switch {
 	case token == ",":
-		g.operators, g.terms, g.hasCase = 0, 0, false
+		g.operators, g.terms, g.caseStart, g.maxBranch = 0, 0, 0, 0
 		if g.clause == "from" || g.clause == "with" {
 			g.tables++
 		}
 	case token[0] < 'A': // no keyword
-	case is("or") && !g.hasCase:
+	case is("or") && g.caseStart == 0:
 		g.operators, g.terms = 0, g.terms+orDepth
-	case is("and") && !g.hasCase:
+	case is("and") && g.caseStart == 0:
 		g.operators, g.terms = 0, g.terms+levelDepth
-	case is("case"):
-		g.hasCase = true
+	case is("case"), is("end") && g.caseStart > 0:
+		g.operators = max(g.operators, g.maxBranch, levelDepth)
+		g.caseStart = g.operators
+	case is("when"):
+		g.operators, g.maxBranch = g.caseStart, max(g.maxBranch, g.operators)
 	case is("join", "straight_join", "union", "intersect", "except"):
 		g.tables++
 	case is("select", "with"), g.clause != "" && is("from", "where", "by", "values"):
-		g.clause = strings.ToLower(token)
+		g.clause, g.inSelectList = strings.ToLower(token), is("select")
 	}
 	g.maxOperators, g.maxTerms = max(g.maxOperators, g.operators), max(g.maxTerms, g.terms)
 }
@@ -114,7 +116,7 @@ func Measure(text string, maxDepth int) (c Cost) {
 		}
 		open = open[:n]
 		levels = max(levels, open[0].depth()/levelDepth)
-		c.Depth = max(c.Depth, levels, (open[0].tables+open[0].maxInnerTables)*tableLevels, open[0].typings())
+		c.Depth = max(c.Depth, levels, (open[0].tables+open[0].maxInnerTables)*tableLevels, open[0].typings)
 	}
 	var tokens, maxTokens int64
 	for rest := text; rest != "" && len(open) <= maxDepth; {
@@ -124,7 +126,7 @@ func Measure(text string, maxDepth int) (c Cost) {
 		case !isCode:
 			c.HidesLines = !strings.HasPrefix(token, "/*") && strings.Contains(strings.TrimSpace(token), "\r")
 		case token == "(":
-			open = append(open, group{})
+			open = append(open, group{inSelectList: open[len(open)-1].inSelectList})
 		case token == ")":
 			closeTo(max(1, len(open)-1))
 		case token == ";":
@@ -138,7 +140,7 @@ func Measure(text string, maxDepth int) (c Cost) {
 		}
 	}
 	closeTo(1)
-	c.Bytes = int64(len(text))*BytesPerByte + maxTokens*bytesPerToken + int64(levels)*bytesPerLevel
+	c.Bytes, c.StackBytes = int64(len(text))*BytesPerByte+maxTokens*bytesPerToken, int64(levels)*bytesPerLevel
 	return c
 }
 
