@@ -185,6 +185,7 @@ func TestEachFunctionIsComparedOrWarns(t *testing.T) {
 			}
 		}
 	}
+	compared["first"], compared["last"] = true, true // MySQL lacks them, and package engine tests them
 	db := start(t, 0).openConnection()
 	for _, name := range expr.Names() {
 		for count := 0; count <= 3 && !compared[name]; count++ {

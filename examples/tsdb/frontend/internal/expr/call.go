@@ -57,6 +57,7 @@ type Call struct {
 	ctx        *sql.Context
 	row        sql.Row
 	generation uint64
+	chosen     *argument // the result of IF or CASE
 	argBytes   int64
 	value      Value
 	err        error
@@ -186,7 +187,11 @@ func (c *Call) get(i int) Value {
 func (c *Call) as(i int, s shape) Value {
 	raw, a := c.get(i), &c.args[i]
 	if a.convertedTo != s.kind {
-		a.converted, a.convertedTo = c.convert(raw, a.shape, s), s.kind
+		from := a.shape
+		if inner, ok := a.source.(*Call); ok && inner.chosen != nil && a.isString() && s.isNumber() {
+			raw, from = inner.chosen.raw, inner.chosen.shape // a time doesn't become text first
+		}
+		a.converted, a.convertedTo = c.convert(raw, from, s), s.kind
 		if c.isStrict {
 			c.checkStrictly(a)
 		}

@@ -30,7 +30,9 @@ func choice(params string, first int, passes func(c *Call, i int) bool) definiti
 		for i+1 < len(c.args) && !passes(c, i) {
 			i += 2
 		}
-		return c.as(min(i+1, len(c.args)-1), c.result)
+		i = min(i+1, len(c.args)-1)
+		c.chosen = &c.args[i]
+		return c.as(i, c.result)
 	}}
 }
 
