@@ -35,9 +35,9 @@ func TestSizeAndDepthLimits(t *testing.T) {
 		nest("", "1", " AND 1", 600):                                                      depth,
 		nest("CASE WHEN 0 OR 1 THEN ", "1", " END", 600):                                  depth,
 		nest("", "1, 2", " UNION SELECT 1, 2", 11):                                        depth,
-		nest("(SELECT ", "1", "+1)", 5):                                                   depth,
+		nest("(SELECT ", "1", "+1)", 6):                                                   depth,
 		nest("CASE WHEN 1 THEN ", "1", strings.Repeat("+1", 60)+" WHEN 0 THEN 0 END", 10): depth,
-		nest("(SELECT ", "1", ")", 10):                                                    depth,
+		nest("(SELECT ", "1", ")", 11):                                                    depth,
 		"1 FROM " + series("t a%[1]d", 12, ","):                                           depth,
 		"1 -- one\r+ 1\r":                                                                 "ends in CR",
 	} {
@@ -52,7 +52,7 @@ func TestSizeAndDepthLimits(t *testing.T) {
 	}
 	for _, text := range []string{
 		"CASE 0 " + series("WHEN %d THEN %d", 1000, " ") + " END", nest("EXISTS (SELECT ", "1", ")", 20), nest("(SELECT ", "1", " AS a)", 8),
-		nest("NOT ", "7", "", 400), nest("NOT ", "0", "", 401),
+		nest("1 IN (SELECT ", "1", ")", 20), nest("NOT ", "7", "", 400), nest("NOT ", "0", "", 401),
 		nest("", "1", "*1", 490), "7 IN (" + series("%[1]d", 5000, ",") + ")", series("7 = %[1]d", 5000, " OR "),
 		"'" + strings.Repeat("(''+", 600) + "' > '' -- one\r\n", "@@max_allowed_packet = 1048576", "CONNECTION_ID() = " + connection,
 	} {

@@ -56,7 +56,7 @@ func (b *Budget) limit() int64 { return cmp.Or(b.configured, b.usable()/2) }
 // WriteLimit returns the part of the budget that one write may use, in bytes.
 func (b *Budget) WriteLimit() int64 { return b.limit() / 3 * 2 }
 
-// bytesPerConnection is about twice the memory of an idle connection.
+// bytesPerConnection is an upper bound for the memory of an idle connection.
 const bytesPerConnection = 128 << 10
 
 // MaxConnections returns the number of SQL connections that leave room for statements.

@@ -44,8 +44,8 @@ type group struct {
 	tables, maxInnerTables int
 	// Each WHEN restarts the chain of operators at caseStart. maxBranch is the longest such chain.
 	caseStart, maxBranch int
-	// typings estimates how often the engine derives the type of the innermost subquery. Each time
-	// counts as a level. asOperand is the count if an operator follows the last subquery.
+	// typings estimates how often the engine derives the type of the innermost subquery. Four times
+	// count as a level. asOperand is the count if an operator follows the last subquery.
 	typings, asOperand int
 	// clause is the keyword of the current clause, or empty in an expression.
 	clause, lastToken          string
@@ -60,7 +60,7 @@ func (g *group) enclose(inner *group) {
 	g.maxInner, g.maxInnerTables = max(g.maxInner, inner.depth()), max(g.maxInnerTables, inner.tables+inner.maxInnerTables)
 	typings := min(max(1, inner.typings), math.MaxInt32/4)
 	switch {
-	case !g.inSelectList || inner.clause == "" || strings.EqualFold(g.lastToken, "exists"):
+	case !g.inSelectList || inner.clause == "" || strings.EqualFold(g.lastToken, "exists") || strings.EqualFold(g.lastToken, "in"):
 	case g.clause != "" && (g.lastToken == "," || strings.EqualFold(g.lastToken, "select")):
 		typings, g.asOperand = 2*typings, 4*typings
 	default:
@@ -116,7 +116,7 @@ func Measure(text string, maxDepth int) (c Cost) {
 		}
 		open = open[:n]
 		levels = max(levels, open[0].depth()/levelDepth)
-		c.Depth = max(c.Depth, levels, (open[0].tables+open[0].maxInnerTables)*tableLevels, open[0].typings)
+		c.Depth = max(c.Depth, levels, (open[0].tables+open[0].maxInnerTables)*tableLevels, open[0].typings/4)
 	}
 	var tokens, maxTokens int64
 	for rest := text; rest != "" && len(open) <= maxDepth; {
