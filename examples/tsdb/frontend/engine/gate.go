@@ -143,6 +143,8 @@ func (g *gate) admit(command byte, packets [][]byte, size int64) error {
 	case cost.Depth > g.limits.MaxDepth:
 		return sqlError(erStackOverrun, "HY000",
 			"the statement is more than %d levels deep (--max-sql-depth): shorten its chains of operators, joins or unions", g.limits.MaxDepth)
+	case cost.HidesOperand:
+		return sqlError(mysql.ERParseError, "42000", "a--1 is ambiguous: write a - -1 to subtract, or a space after -- for a comment")
 	case cost.HidesLines:
 		return sqlError(mysql.ERParseError, "42000", "a comment hides the rest of the statement, because its line ends in CR: end lines with LF or CRLF")
 	}

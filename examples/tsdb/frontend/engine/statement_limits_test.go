@@ -39,6 +39,7 @@ func TestSizeAndDepthLimits(t *testing.T) {
 		nest("CASE WHEN 1 THEN ", "1", strings.Repeat("+1", 60)+" WHEN 0 THEN 0 END", 10): depth,
 		nest("(SELECT ", "1", ")", 11):                                                    depth,
 		"1 FROM " + series("t a%[1]d", 12, ","):                                           depth,
+		"5--1":                                                                            "a - -1",
 		"1 -- one\r+ 1\r":                                                                 "ends in CR",
 	} {
 		for _, args := range [][]any{nil, {1}} { // with an argument, the statement is prepared

@@ -33,6 +33,8 @@ type Cost struct {
 	Bytes, StackBytes int64
 	// HidesLines is true if a comment swallows the rest of the text, whose lines end in CR.
 	HidesLines bool
+	// HidesOperand is true for text such as a--1. MySQL subtracts, but the parser sees a comment.
+	HidesOperand bool
 }
 
 // group is the text in one pair of parentheses. Its depth is at most the sum of the longest chains.
@@ -137,6 +139,9 @@ func Measure(text string, maxDepth int) (c Cost) {
 				tokens++
 			}
 			maxTokens = max(maxTokens, tokens)
+		}
+		if (isWordByte(token[0]) || isQuote(token[0]) || token == ")") && len(rest) > 2 && rest[:2] == "--" && rest[2] >= '0' && rest[2] <= '9' {
+			c.HidesOperand = true
 		}
 	}
 	closeTo(1)
