@@ -76,3 +76,11 @@ func TestIgnoredSettingsRefuseOnlyWhatTheyChange(t *testing.T) {
 		checkResults(t, db, []queryCase{{"SELECT WEEK(ts, 3) FROM m WHERE v IS NOT NULL", "1\n1"}})
 	}
 }
+
+func TestNoUnsignedSubtraction(t *testing.T) {
+	db := serveSeries(t)
+	const statement = "SELECT x, x * 2 FROM (SELECT CAST(1 AS UNSIGNED) - 3 + 1 AS x) d"
+	execFails(t, db, statement, "1690")
+	exec(t, db, "SET sql_mode = 'NO_UNSIGNED_SUBTRACTION'")
+	checkResults(t, db, []queryCase{{statement, "-1|-2"}})
+}

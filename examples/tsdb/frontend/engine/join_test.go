@@ -40,6 +40,11 @@ func TestJoinsBuildNoCrossProduct(t *testing.T) {
 		"big a JOIN big b ON (a.id, a.k) = (b.id, b.k)",
 		"big WHERE id IN (SELECT a.id FROM big a, big b, big c WHERE a.id = c.id AND b.id = c.id)",
 		"big a FULL JOIN big b ON a.id = b.id",
+		"big a LEFT JOIN big b ON a.k = b.k WHERE NOT a.id <> b.id",
+		"big a JOIN big b ON a.id = b.id + (SELECT MIN(id) FROM small) LEFT JOIN small s ON s.id = a.id",
+		"big a, big b WHERE b.id = (SELECT MAX(id) FROM small)",
+		"big a JOIN big b ON NULLIF(a.id, 7) <=> NULLIF(b.id, 7)",
+		"big a, big b WHERE a.id = b.id AND a.k = 0 OR b.k = 1 AND a.id = b.id",
 	} {
 		var got string
 		allocations := testing.AllocsPerRun(1, func() { got = query(t, db, "SELECT COUNT(*) FROM "+from) })
@@ -88,6 +93,8 @@ func TestCorrelatedSubqueriesShareAScan(t *testing.T) {
 	for _, from := range []string{
 		"big a, LATERAL (SELECT k FROM big WHERE id = a.id) b",
 		"big a WHERE EXISTS (SELECT 1 FROM big WHERE id = a.id AND k < a.id)",
+		"big a WHERE 1 = (SELECT COUNT(*) FROM big WHERE id = a.id + a.k)",
+		"big a WHERE id = (SELECT b.id FROM big b JOIN small s ON s.id = b.k WHERE b.id = a.id)",
 		"big a WHERE id = (SELECT SUM(id) FROM big WHERE id = a.id AND k = a.k)",
 	} {
 		got := query(t, db, "SELECT COUNT(*) FROM "+from)
@@ -97,5 +104,22 @@ func TestCorrelatedSubqueriesShareAScan(t *testing.T) {
 		}
 		store.scans = nil
 		store.mu.Unlock()
+	}
+}
+
+func TestCorrelatedSubqueriesReadOnlyTheirRows(t *testing.T) {
+	db, store := serveJoinTables(t)
+	for _, items := range []string{
+		"(SELECT id FROM big WHERE id = a.id) AS x FROM big a",
+		"x FROM big a, LATERAL (SELECT id AS x FROM big WHERE id = a.id) b",
+		"x FROM big a, LATERAL (SELECT id AS x FROM big WHERE k = a.k AND id BETWEEN a.id AND a.id) b",
+	} {
+		got := query(t, db, "SELECT SUM(x) FROM (SELECT "+items+" WHERE a.id <= 200) q")
+		store.mu.Lock()
+		last := store.scans[len(store.scans)-1].Conditions
+		store.mu.Unlock()
+		if got != "20100" || len(last) == 0 || last[len(last)-1].Column != "id" {
+			t.Errorf("%s: got %s, and the last scan has the conditions %v", items, got, last)
+		}
 	}
 }

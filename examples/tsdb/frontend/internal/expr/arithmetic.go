@@ -55,6 +55,17 @@ func arithmetic(approximate func(a, b float64) float64, exact func(a, b decimal.
 	}}
 }
 
+// SetSigned gives the arithmetic operator c a signed result.
+func (c *Call) SetSigned() {
+	c.definition.result = func(c *Call) shape {
+		if s := arithmeticResult(c); s.kind != kindUint {
+			return s
+		}
+		return intShape
+	}
+	c.result = c.definition.result(c)
+}
+
 // dividing makes an operator return NULL for the divisor 0.
 func dividing(d definition) definition {
 	return definition{d.params, d.result, func(c *Call) Value {

@@ -77,15 +77,18 @@ func (l List) eval(ctx *sql.Context, row sql.Row) (values []Value, err error) {
 	return values, nil
 }
 
-// JoinKey is the name of the calls that HashableEquals puts around both sides.
+// JoinKey is the name of the calls that HashableEquals puts around both sides of "=".
 const JoinKey = "join key"
 
-// HashableEquals returns a = b with sides whose values are equal bytes exactly if it is true.
-func HashableEquals(a, b sql.Expression) (sql.Expression, error) {
+// HashableEquals returns a = b or a <=> b, with sides that are equal bytes exactly if it is true.
+func HashableEquals(a, b sql.Expression, isNullSafe bool) (sql.Expression, error) {
 	s := comparedAs(shapeOf(a), shapeOf(b))
-	key := definition{"v", returns(bytesShape), func(c *Call) Value { return s.appendKey(nil, c.operand(0, s)) }}
-	left, errLeft := newCall(JoinKey, key, a)
-	right, errRight := newCall(JoinKey, key, b)
+	name, key := JoinKey, definition{"v", returns(bytesShape), func(c *Call) Value { return s.appendKey(nil, c.operand(0, s)) }}
+	if isNullSafe {
+		name, key.params = "null-safe key", "_"
+	}
+	left, errLeft := newCall(name, key, a)
+	right, errRight := newCall(name, key, b)
 	return expression.NewEquals(left, right), cmp.Or(errLeft, errRight)
 }
 

@@ -14,7 +14,30 @@ import (
 // condition prepares the condition of WHERE or of a join for hash joins.
 func (r *rewriter) condition(e sql.Expression) sql.Expression {
 	r.rejectAggregates(e)
-	return expression.JoinAnd(each(expression.SplitConjunction(e), r.hashable)...)
+	var parts []sql.Expression
+	for _, c := range expression.SplitConjunction(e) {
+		if parts = append(parts, r.hashable(c)); is[*expression.Or](c) {
+			parts = append(parts, r.impliedEqualities(c)...)
+		}
+	}
+	return expression.JoinAnd(parts...)
+}
+
+// impliedEqualities returns the hashable equalities that each alternative of e requires.
+func (r *rewriter) impliedEqualities(e sql.Expression) []sql.Expression {
+	switch e := e.(type) {
+	case *expression.And:
+		return append(r.impliedEqualities(e.LeftChild), r.impliedEqualities(e.RightChild)...)
+	case *expression.Or:
+		right := r.impliedEqualities(e.RightChild)
+		return slices.DeleteFunc(r.impliedEqualities(e.LeftChild), func(a sql.Expression) bool {
+			return !slices.ContainsFunc(right, func(b sql.Expression) bool { return expr.Same(a, b) })
+		})
+	}
+	if e = r.hashable(e); is[*expression.Equals](e) {
+		return []sql.Expression{e}
+	}
+	return nil
 }
 
 func (r *rewriter) rejectAggregates(list ...sql.Expression) {
@@ -26,15 +49,22 @@ func (r *rewriter) rejectAggregates(list ...sql.Expression) {
 // hashable rewrites an equality between two tables, including those that USING stands for.
 func (r *failure) hashable(e sql.Expression) sql.Expression {
 	sides := e.Children()
+	if is[*expression.Not](e) && is[*expression.Not](sides[0]) { // as in NOT a <> b
+		if equals := r.hashable(sides[0].Children()[0]); is[*expression.Equals](equals) {
+			return equals
+		}
+	}
+	c, isCall := e.(*expr.Call)
+	isNullSafe := isCall && c.FunctionName() == "<=>"
 	if !is[*expression.Equals](e) {
-		if c, ok := e.(*expr.Call); !ok || c.FunctionName() != "=" || anyHas(sides, staysAbove) {
+		if !isCall || c.FunctionName() != "=" && !isNullSafe || anyHas(sides, isVolatile) || anyHas(sides, runsForEachRow) {
 			return e
 		}
 		if a, b := tablesOf(sides[0]), tablesOf(sides[1]); a.Empty() || b.Empty() || a.Intersects(b) {
 			return e
 		}
 	}
-	if equals, err := expr.HashableEquals(sides[0], sides[1]); r.ok(err) {
+	if equals, err := expr.HashableEquals(sides[0], sides[1], isNullSafe); r.ok(err) {
 		return equals
 	}
 	return e
@@ -53,7 +83,11 @@ func tablesOf(e sql.Expression) (tables sql.FastIntSet) {
 // exists turns EXISTS into IN if only equalities correlate it, so that its table is read once. The
 // engine's own rule would drop GROUP BY and LIMIT, and treat NOT EXISTS like NOT IN.
 func (r *rewriter) exists(e *plan.ExistsSubquery) sql.Expression {
-	items, ok := e.Query.Query.(*plan.Project)
+	n := e.Query.Query
+	if limit, ok := n.(*plan.Limit); ok && limit.Limit.String() == "1" {
+		n = limit.Child
+	}
+	items, ok := n.(*plan.Project)
 	if !ok {
 		return e
 	}

@@ -36,6 +36,11 @@ func (x *executor) Build(ctx *sql.Context, n sql.Node, outer sql.Row) (sql.RowIt
 		if joinAt(n) != nil {
 			return x.join(ctx, n, outer)
 		}
+	case *plan.Project:
+		if anyHas(n.Projections, runsForEachRow) {
+			input, err := x.all.Build(ctx, n.Child, outer)
+			return &lookaheadProjection{RowIter: input, items: n.Projections}, err
+		}
 	case *plan.JSONTable:
 		return &blockingIter{compute: func(ctx *sql.Context) ([]sql.Row, error) { return expr.JSONTableRows(ctx, n, outer) }}, nil
 	case *plan.Limit:

@@ -1,9 +1,8 @@
 package planfix
 
 import (
-	"cmp"
-
 	"bytes"
+	"cmp"
 	"slices"
 
 	"github.com/dolthub/go-mysql-server/sql"

@@ -49,6 +49,20 @@ func (in *joinInput) fill(ctx *sql.Context, limit int) error {
 	return nil
 }
 
+// filter makes the input skip the rows that fail a condition. It overwrites row.
+func (in *joinInput) filter(conditions []joinCondition, row sql.Row) {
+	read := in.read
+	in.read = func(ctx *sql.Context) (values sql.Row, err error) {
+		for found := false; !found && err == nil; {
+			if values, err = read(ctx); err == nil {
+				in.place(row, values)
+				found, err = passes(ctx, row, conditions)
+			}
+		}
+		return values, err
+	}
+}
+
 func isEnd(err error) bool { return err == io.EOF } //nolint:errorlint // a wrapped EOF is a failure
 
 // next removes the next row. It returns nil at the end.
@@ -76,7 +90,7 @@ func (in *joinInput) placeNulls(row sql.Row) {
 type joinSide struct {
 	*joinInput
 	// keys are sides of expr.HashableEquals.
-	keys []sql.Expression
+	keys []joinCondition
 	// isPreserved is true if the result also has the rows without a match.
 	isPreserved bool
 }
@@ -84,7 +98,7 @@ type joinSide struct {
 // key concatenates the keys. It returns false if one is NULL.
 func (s joinSide) key(ctx *sql.Context, row sql.Row) (key string, ok bool, err error) {
 	for _, e := range s.keys {
-		v, err := e.Eval(ctx, row)
+		v, err := e.Eval(ctx, row[:e.width:e.width])
 		if v == nil {
 			return "", false, err
 		}
@@ -118,6 +132,8 @@ type hashJoin struct {
 	row        sql.Row
 	candidates []*joinRow
 	needsNulls bool
+	// outerRows are the OuterRows of a LATERAL table.
+	outerRows []sql.Row
 }
 
 // start returns the result of the pair. The last pair of a graph returns rows of the whole join.
@@ -125,6 +141,12 @@ func (p *joinPair) start(ctx *sql.Context, row sql.Row, isLast bool) (joined *jo
 	j := &hashJoin{joinPair: p, build: p.right, probe: p.left, row: row}
 	if !p.right.hasEnded && p.right.lateral == nil {
 		j.build, j.probe = j.probe, j.build
+	}
+	if p.right.lateral != nil {
+		for _, r := range p.left.buffer {
+			p.left.place(row, r.values)
+			j.outerRows = append(j.outerRows, slices.Clone(row))
+		}
 	}
 	positions := slices.Concat(p.left.positions, p.right.positions)
 	read := func(ctx *sql.Context) (sql.Row, error) {
@@ -150,7 +172,7 @@ func (j *hashJoin) next(ctx *sql.Context) (err error) {
 		switch {
 		case len(j.candidates) > 0:
 			j.build.place(j.row, j.candidates[0].values)
-			if found, err = j.passes(ctx, j.on); found {
+			if found, err = passes(ctx, j.row, j.on); found {
 				j.candidates[0].isMatched, j.needsNulls = true, false
 			}
 			j.candidates = j.candidates[1:]
@@ -163,15 +185,15 @@ func (j *hashJoin) next(ctx *sql.Context) (err error) {
 			found, err = j.nextUnmatched(ctx)
 		}
 		if found && err == nil {
-			found, err = j.passes(ctx, j.after)
+			found, err = passes(ctx, j.row, j.after)
 		}
 	}
 	return err
 }
 
-func (j *hashJoin) passes(ctx *sql.Context, conditions []joinCondition) (bool, error) {
+func passes(ctx *sql.Context, row sql.Row, conditions []joinCondition) (bool, error) {
 	for _, c := range conditions {
-		if v, err := sql.EvaluateCondition(ctx, c.Expression, j.row[:c.width:c.width]); err != nil || !sql.IsTrue(v) {
+		if v, err := sql.EvaluateCondition(ctx, c.Expression, row[:c.width:c.width]); err != nil || !sql.IsTrue(v) {
 			return false, err
 		}
 	}
@@ -188,7 +210,7 @@ func (j *hashJoin) nextProbe(ctx *sql.Context) error {
 	j.probe.place(j.row, r.values)
 	j.needsNulls = j.probe.isPreserved
 	if c := j.build.lateral; c != nil {
-		j.candidates, err = c.Expression.(lateral).rows(ctx, j.row[:c.width:c.width])
+		j.candidates, err = c.Expression.(lateral).rows(withOuterRows(ctx, j.outerRows), j.row[:c.width:c.width])
 		return err
 	}
 	key, _, err := j.probe.key(ctx, j.row)

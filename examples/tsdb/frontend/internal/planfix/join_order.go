@@ -8,6 +8,8 @@ import (
 	"github.com/dolthub/go-mysql-server/sql"
 	"github.com/dolthub/go-mysql-server/sql/expression"
 	"github.com/dolthub/go-mysql-server/sql/plan"
+
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/expr"
 )
 
 // readAhead is the number of rows that each input of a join reads in one turn.
@@ -56,7 +58,33 @@ func (x *executor) join(ctx *sql.Context, n sql.Node, outer sql.Row) (sql.RowIte
 		}
 		g.inputs[i].read, g.sources = iter.Next, append(g.sources, iter)
 	}
+	for _, in := range slices.Backward(g.inputs) {
+		g.simplify(in)
+	}
 	return g, nil
+}
+
+// simplify makes the left join of in an inner join if a condition drops its rows without a match.
+// It also filters in by the conditions with subqueries, which the plan leaves above the join.
+func (g *joinGraph) simplify(in *joinInput) {
+	rejectsNull := func(side sql.Expression) bool {
+		key, ok := side.(*expr.Call)
+		return ok && key.FunctionName() == expr.JoinKey && is[*expression.GetField](key.Children()[0]) && g.tablesOf(key).Equals(in.tables)
+	}
+	if in.lateral == nil && slices.ContainsFunc(g.conditions, func(c joinCondition) bool { return slices.ContainsFunc(c.Children(), rejectsNull) }) {
+		g.conditions, in.op, in.on, in.needs = append(g.conditions, in.on...), plan.JoinTypeInner, nil, sql.FastIntSet{}
+	}
+	var own, others []joinCondition
+	for _, c := range g.conditions {
+		if in.needs.Empty() && c.tables.Equals(in.tables) {
+			own = append(own, c)
+		} else {
+			others = append(others, c)
+		}
+	}
+	if g.conditions = others; own != nil {
+		in.filter(own, g.newRow())
+	}
 }
 
 // add adds the inputs and conditions of the join at top, and returns the plans of the inputs.
@@ -113,7 +141,7 @@ func (g *joinGraph) tablesOf(e sql.Expression) (tables sql.FastIntSet) {
 	sql.Inspect(e, func(e sql.Expression) bool {
 		if f, ok := e.(*expression.GetField); ok && f.Index() >= len(g.outer) {
 			tables.Add(g.tableAt[f.Index()-len(g.outer)])
-		} else if s, ok := e.(*plan.Subquery); ok && !s.CanCacheResults() || isVolatile(e) {
+		} else if runsForEachRow(e) || isVolatile(e) {
 			tables.AddRange(0, len(g.inputs)-1)
 		}
 		return true
@@ -205,7 +233,8 @@ func (p *joinPair) spans(tables sql.FastIntSet) bool {
 func (p *joinPair) add(c joinCondition) {
 	for i, side := range c.sides {
 		if side.SubsetOf(p.left.tables) && c.sides[1-i].SubsetOf(p.right.tables) && p.right.lateral == nil {
-			p.left.keys, p.right.keys = append(p.left.keys, c.Children()[i]), append(p.right.keys, c.Children()[1-i])
+			p.left.keys = append(p.left.keys, joinCondition{Expression: c.Children()[i], width: c.width})
+			p.right.keys = append(p.right.keys, joinCondition{Expression: c.Children()[1-i], width: c.width})
 			p.link = byEquality
 			return
 		}
@@ -237,7 +266,7 @@ func (g *joinGraph) candidates() (pairs []*joinPair) {
 func (g *joinGraph) choose(ctx *sql.Context) (*joinPair, error) {
 	pairs := g.candidates()
 	if pairs[0].right.lateral != nil {
-		return pairs[0], nil
+		return pairs[0], pairs[0].left.fill(ctx, readAhead)
 	}
 	var ready []*joinPair
 	for limit := readAhead; len(ready) == 0; limit += readAhead {

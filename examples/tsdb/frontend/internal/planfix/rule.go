@@ -51,6 +51,7 @@ func Rule(
 	}
 	r := &rewriter{lastID: math.MaxUint16 / 2, types: map[sql.ColumnId]sql.Type{}, columns: map[sql.ColumnId]sql.Expression{}}
 	r.isStrict = isInsert && strings.Contains(strings.ToUpper(sql.LoadSqlMode(ctx).String()), "STRICT")
+	r.subtractsSigned = sql.LoadSqlMode(ctx).ModeEnabled("NO_UNSIGNED_SUBTRACTION")
 	rewritten := r.node(n)
 	return rewritten, transform.NewTree, r.err
 }
@@ -60,6 +61,8 @@ type rewriter struct {
 	failure
 	// isStrict is true for an INSERT in the strict sql_mode.
 	isStrict bool
+	// subtractsSigned is true in the sql_mode NO_UNSIGNED_SUBTRACTION.
+	subtractsSigned bool
 	// lastID is far above the ids that the engine has given to columns.
 	lastID sql.ColumnId
 	// types has the columns of derived tables. The engine types a UNION by its first SELECT.
@@ -182,6 +185,10 @@ func (r *rewriter) expr(e sql.Expression) sql.Expression {
 		case *expr.Call:
 			if r.isStrict {
 				e.SetStrict()
+			}
+			if r.subtractsSigned && e.FunctionName() == "-" {
+				e.SetSigned()
+				return e, transform.NewTree, nil
 			}
 		case *plan.ExistsSubquery:
 			return r.exists(e), transform.NewTree, nil

@@ -97,8 +97,8 @@ func (p planner) rewrite(n sql.Node) (sql.Node, error) {
 	if reduced, err := p.pushReduction(n); reduced != nil || err != nil {
 		return reduced, err
 	}
-	if filter, ok := n.(*plan.Filter); ok {
-		if r := trace(filter); r.isPlain() {
+	if _, isFilter := n.(*plan.Filter); isFilter || p.indexes != nil && len(n.Children()) == 0 {
+		if r := trace(n); r.isPlain() {
 			s, _ := p.newScan(r)
 			return withScan(n, s)
 		}

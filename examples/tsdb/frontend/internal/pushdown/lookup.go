@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"reflect"
 	"slices"
 	"strconv"
 	"time"
 
 	"github.com/dolthub/go-mysql-server/sql"
+	"github.com/dolthub/go-mysql-server/sql/expression"
 	"github.com/dolthub/go-mysql-server/sql/plan"
 	"github.com/dolthub/go-mysql-server/sql/transform"
 	"github.com/dolthub/go-mysql-server/sql/types"
@@ -18,28 +20,33 @@ import (
 	"github.com/metasrv/metasrv/client/query"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/budget"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/planfix"
 )
 
-// A correlated subquery asks the datanodes for each outer row, up to these numbers of times. Then
-// it reads the rows for all outer rows at once. That pays off early if it takes only key seeks.
 const (
-	maxSeekLookups = 2
-	maxLookups     = 100
+	// maxLookups is the number of outer rows for which a correlated subquery asks the datanodes.
+	// Then it reads the rows for all outer rows into an index.
+	maxLookups = 100
+	// maxIndexBytes bounds the rows of an index. Beyond it, the lookups go on.
+	maxIndexBytes = 32 << 20
+	// maxFilteredRows is the number of rows that take as long to filter as a request takes.
+	maxFilteredRows = 300
+	// maxExpectedValues and maxExpectedBytes bound a list of outer values that narrows an index.
+	maxExpectedValues = 500
+	maxExpectedBytes  = 64 << 10
 )
-
-// maxIndexBytes bounds the rows of an index. Beyond it, the lookups go on.
-const maxIndexBytes = 32 << 20
 
 // lookup describes the scan of a correlated subquery as a part of a scan for all outer rows.
 type lookup struct {
 	// conditions don't depend on the outer row.
 	conditions []cluster.Condition
-	// columns must equal values, which come from the outer row. equalities say so to the datanodes.
-	columns    []*columnRef
-	values     sql.Row
-	equalities [][]cluster.Condition
-	// isPartial is true if the outer row has a part in other filters too.
-	isPartial bool
+	// columns must equal values, which sources compute from the outer row.
+	columns []*columnRef
+	sources []sql.Expression
+	values  sql.Row
+	// isPartial is true if the outer row has a part in other filters too. hasRange is true if the
+	// datanodes can apply one of those.
+	isPartial, hasRange bool
 }
 
 // index has the rows of a scan for all outer rows, by lookupKey. rows is nil until they are read.
@@ -47,16 +54,37 @@ type index struct {
 	lookups    int
 	rows       map[string][]sql.Row
 	isTooLarge bool
-	// common has the equalities that all lookups had so far, such as the metric. They narrow the scan.
-	common [][]cluster.Condition
+	// expected has, for each column, the values to which the scan is narrowed, by lookupKey.
+	// A nil map stands for all values.
+	expected []map[string]sql.Expression
+}
+
+// expectedValues returns the current and the coming values for column i, or nil if they are many.
+func (l *lookup) expectedValues(i int, outerRows []sql.Row) map[string]sql.Expression {
+	values, size := map[string]sql.Expression{lookupKey(l.values[i : i+1]): l.sources[i]}, 0
+	source, isOuter := l.sources[i].(outerValue)
+	for _, row := range outerRows {
+		if !isOuter || source.position >= len(row) || reflect.TypeOf(row[source.position]) != reflect.TypeOf(l.values[i]) {
+			continue
+		}
+		if key := lookupKey(sql.Row{row[source.position]}); values[key] == nil {
+			values[key], size = expression.NewLiteral(row[source.position], source.Type()), size+len(key)
+		}
+		if len(values) > maxExpectedValues || size > maxExpectedBytes {
+			return nil
+		}
+	}
+	return values
 }
 
 // count records a lookup, and drops the rows if they don't cover it.
-func (x *index) count(l *lookup) {
+func (x *index) count(ctx *sql.Context, l *lookup) {
 	x.lookups++
-	for i, c := range x.common {
-		if c != nil && !reflect.DeepEqual(c, l.equalities[i]) {
-			x.common[i], x.rows = nil, nil
+	for i, v := range l.values {
+		if x.lookups == 1 {
+			x.expected = append(x.expected, l.expectedValues(i, planfix.OuterRows(ctx)))
+		} else if x.expected[i] != nil && x.expected[i][lookupKey(sql.Row{v})] == nil {
+			x.expected[i], x.rows = nil, nil
 		}
 	}
 }
@@ -86,21 +114,22 @@ func isCorrelated(e sql.Expression) bool {
 	})
 }
 
-// newLookup returns nil unless one of filters equates a column with a value of the outer row.
+// newLookup returns nil outside of correlated subqueries.
 func (p planner) newLookup(filters []sql.Expression) *lookup {
+	if p.indexes == nil {
+		return nil
+	}
 	l := &lookup{}
 	for _, f := range filters {
 		left, op, right, _ := asComparison(f)
 		c, isColumn := left.(*columnRef)
-		if v, isOuter := right.(outerValue); op == eq && isColumn && isOuter && haveSameKeys(c.Type(), v.Type()) {
-			l.columns, l.values = append(l.columns, c), append(l.values, p.constant(v))
-			l.equalities = append(l.equalities, p.convert(f))
-		} else if isCorrelated(f) {
-			l.isPartial = true
+		switch _, isOuter := right.(outerValue); {
+		case !isCorrelated(f):
+		case op == eq && isColumn && haveSameKeys(c.Type(), right.Type()) && (isOuter || p.convert(f) != nil):
+			l.columns, l.sources, l.values = append(l.columns, c), append(l.sources, right), append(l.values, p.constant(right))
+		default:
+			l.isPartial, l.hasRange = true, l.hasRange || p.convert(f) != nil
 		}
-	}
-	if len(l.columns) == 0 || p.indexes == nil {
-		return nil
 	}
 	var residual []sql.Expression
 	l.conditions, residual = p.splitFilters(slices.DeleteFunc(slices.Clone(filters), isCorrelated))
@@ -136,31 +165,35 @@ func (s *scan) lookUp(ctx *sql.Context) (sql.RowIter, error) {
 	if l.isPartial && s.reduction != nil && s.shared == nil {
 		return s.read(ctx)
 	}
-	all, after := s.forAllOuterRows()
+	all, after := s.forAllOuterRows(ctx)
 	name, indexes := fmt.Sprintf("%p %v %#v %#v", s.source, l.columns, all.conditions, all.reduction), s.builder.indexes
 	if s.shared != nil {
 		indexes = s.shared.indexes
 	}
-	x := cmp.Or(indexes[name], &index{common: slices.Clone(l.equalities)})
+	x := cmp.Or(indexes[name], &index{})
 	indexes[name] = x
-	if x.count(l); x.rows == nil && x.lookups > after && !x.isTooLarge {
-		if s.shared == nil {
-			all.conditions = append(slices.Concat(x.common...), all.conditions...)
+	if x.count(ctx, l); x.rows == nil && x.lookups > after && !x.isTooLarge {
+		for i := 0; i < len(l.columns) && s.shared == nil; i++ {
+			all.conditions = append(planner{ctx: ctx}.convertIn(l.columns[i], slices.Collect(maps.Values(x.expected[i]))), all.conditions...)
 		}
 		if err := x.load(ctx, all); err != nil {
 			return nil, err
 		}
 	}
-	if x.rows == nil {
+	rows := x.rows[lookupKey(l.values)]
+	if x.rows == nil || l.hasRange && len(rows) > maxFilteredRows && s.shared == nil {
 		return s.read(ctx)
 	}
-	return sql.RowsToRowIter(x.rows[lookupKey(l.values)]...), nil
+	return sql.RowsToRowIter(rows...), nil
 }
 
 // forAllOuterRows returns the scan for an index, and the number of lookups that precede it.
-func (s scan) forAllOuterRows() (all *scan, after int) {
+func (s scan) forAllOuterRows(ctx *sql.Context) (all *scan, after int) {
 	if s.shared != nil {
 		return &s, 0
+	}
+	if len(s.lookup.columns) == 0 && !s.lookup.isPartial { // each lookup reads the same rows
+		return &s, 1
 	}
 	if s.conditions = s.lookup.conditions; s.reduction == nil {
 		return &s, maxLookups
@@ -169,8 +202,10 @@ func (s scan) forAllOuterRows() (all *scan, after int) {
 	for _, c := range s.lookup.columns {
 		q.GroupBy = append(slices.Clip(q.GroupBy), c.term())
 	}
-	if s.reduction = &q; takesSeeks(q, s.source.Definition().Schema.GetPrimaryKey()) {
-		return &s, maxSeekLookups
+	isComputed := func(e sql.Expression) bool { return len(e.Children()) > 0 }
+	isExpected := planfix.OuterRows(ctx) != nil && !slices.ContainsFunc(s.lookup.sources, isComputed)
+	if s.reduction = &q; isExpected && takesSeeks(q, s.source.Definition().Schema.GetPrimaryKey()) {
+		return &s, 0
 	}
 	return &s, maxLookups
 }

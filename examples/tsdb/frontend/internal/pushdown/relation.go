@@ -135,7 +135,7 @@ func (r *relation) resolve(e sql.Expression) sql.Expression {
 			}
 			// A literal yields to the collation of a column, and an outer column doesn't.
 			if t, ok := e.Type().(sql.StringType); !ok || t.Collation() == column.Collation {
-				return outerValue{expression.NewLiteral(outer.Value(), e.Type())}, transform.NewTree, nil
+				return outerValue{expression.NewLiteral(outer.Value(), e.Type()), outer.position}, transform.NewTree, nil
 			}
 		}
 		return e, transform.SameTree, nil
@@ -167,14 +167,17 @@ func (r *relation) resolveAll(list []sql.Expression) []sql.Expression {
 
 // outerValue is a value of the outer row, which the engine puts before each row of a subquery. It
 // gets its type when a field is resolved to it.
-type outerValue struct{ *expression.Literal }
+type outerValue struct {
+	*expression.Literal
+	position int
+}
 
 func outerFields(row sql.Row) []sql.Expression {
 	fields := make([]sql.Expression, len(row))
 	for i, v := range row {
 		var symbolic bool
 		if fields[i], symbolic = v.(sql.Expression); !symbolic {
-			fields[i] = outerValue{expression.NewLiteral(v, types.Null)}
+			fields[i] = outerValue{expression.NewLiteral(v, types.Null), i}
 		}
 	}
 	return fields

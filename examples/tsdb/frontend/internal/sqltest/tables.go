@@ -21,14 +21,17 @@ const (
 			'1900-03-01', '2000-01-01 00:00:00', '1969-12-31 23:59:59.25')`
 )
 
+// chunked gives a table whose key has the time the file layout of line protocol.
+const chunked = "COMMENT 'merge_mode=last_non_null' "
+
 // seriesTables have the same rows in different partitions.
 var seriesTables = []struct{ name, key, partitions string }{
 	{"plain", "id", ""},
 	{"by_host", "host, id", byRange("host", "'B'", "'ab'")},
-	{"by_time", "ts, id", byRange("ts", "'2024-12-31 00:00:00'", "'2025-01-01 00:30:00'")},
+	{"by_time", "ts, id", chunked + byRange("ts", "'2024-12-31 00:00:00'", "'2025-01-01 00:30:00'")},
 	{"by_id", "id", byRange("id", "2", "50")},
 	{"by_hash", "id", "PARTITION BY HASH (id) PARTITIONS 3"},
-	{"by_key", "host, ts, id", "PARTITION BY KEY (host, ts) PARTITIONS 4"},
+	{"by_key", "host, ts, id", chunked + "PARTITION BY KEY (host, ts) PARTITIONS 4"},
 }
 
 func byRange(column, first, second string) string {
