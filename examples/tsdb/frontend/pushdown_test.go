@@ -226,7 +226,12 @@ func (s *pushdownSystem) testRandom(t *testing.T) {
 
 // Each execution of a prepared statement has its own filters and buckets.
 func (s *pushdownSystem) testPrepared(t *testing.T) {
-	const text = "SELECT COUNT(*) FROM m WHERE host = ? GROUP BY UNIX_TIMESTAMP(ts) DIV ? ORDER BY 1 LIMIT 1"
+	s.comparePrepared(t, "SELECT COUNT(*) FROM m WHERE host = ? GROUP BY UNIX_TIMESTAMP(ts) DIV ? ORDER BY 1 LIMIT 1")
+	s.comparePrepared(t, "SELECT SUM(c) FROM m o, LATERAL (SELECT COUNT(*) AS c FROM m WHERE n = o.n AND host = ? AND id < ?) l WHERE o.id < 160")
+	s.comparePrepared(t, "SELECT SUM(id) FROM (SELECT * FROM m JOIN (SELECT id, ? AS h FROM m WHERE id < ?) d USING (id)) j WHERE host <=> h")
+}
+
+func (s *pushdownSystem) comparePrepared(t *testing.T, text string) {
 	statement, err := s.db.Prepare(text)
 	if err != nil {
 		t.Fatal(err)

@@ -40,6 +40,7 @@ func TestJoinsBuildNoCrossProduct(t *testing.T) {
 		"big a JOIN big b ON (a.id, a.k) = (b.id, b.k)",
 		"big WHERE id IN (SELECT a.id FROM big a, big b, big c WHERE a.id = c.id AND b.id = c.id)",
 		"big a FULL JOIN big b ON a.id = b.id",
+		"big a WHERE EXISTS (SELECT 1 FROM big WHERE id + 1 = a.id + 1 AND a.k = 0 LIMIT 1)",
 		"big a LEFT JOIN big b ON a.k = b.k WHERE NOT a.id <> b.id",
 		"big a JOIN big b ON a.id = b.id + (SELECT MIN(id) FROM small) LEFT JOIN small s ON s.id = a.id",
 		"big a, big b WHERE b.id = (SELECT MAX(id) FROM small)",
@@ -122,4 +123,14 @@ func TestCorrelatedSubqueriesReadOnlyTheirRows(t *testing.T) {
 			t.Errorf("%s: got %s, and the last scan has the conditions %v", items, got, last)
 		}
 	}
+}
+
+func TestStarOverCommonColumns(t *testing.T) {
+	const with = "WITH a AS (SELECT 1 AS w, 2 AS x), b AS (SELECT 3 AS y, 2 AS x), c AS (SELECT 4 AS z, 3 AS y) "
+	checkResults(t, serve(t, newMemoryStore()), []queryCase{
+		{with + "SELECT a.*, b.* FROM a JOIN b USING (x)", "1|2|3|2"},
+		{with + "SELECT * FROM a JOIN b USING (X) JOIN c USING (y)", "3|2|1|4"},
+		{with + "SELECT * FROM a NATURAL JOIN b NATURAL RIGHT JOIN c", "3|4|2|1"},
+		{with + "SELECT * FROM a JOIN b USING (x), a d", "2|1|3|1|2"},
+	})
 }

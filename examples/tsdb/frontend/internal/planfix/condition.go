@@ -96,7 +96,7 @@ func (r *rewriter) exists(e *plan.ExistsSubquery) sql.Expression {
 	if !ok || !isIndependent(filter.Child, outer) {
 		return e
 	}
-	outerKeys, innerKeys, rest := splitEqualities(filter.Expression, func(f *expression.GetField) bool { return outer.Contains(f.Id()) })
+	outerKeys, innerKeys, outerOnly, rest := splitCorrelation(filter.Expression, outer)
 	if len(outerKeys) == 0 || anyHas(rest, correlates(outer)) {
 		return e
 	}
@@ -107,7 +107,7 @@ func (r *rewriter) exists(e *plan.ExistsSubquery) sql.Expression {
 	keys := e.Query.WithQuery(plan.NewDistinct(plan.NewProject(innerKeys, rows))).WithCorrelated(sql.ColSet{})
 	in, err := expr.NewInSubquery(expression.Tuple(outerKeys), keys)
 	if err == nil {
-		in, err = expr.New("is true", in)
+		in, err = expr.New("is true", expression.JoinAnd(append(outerOnly, in)...))
 	}
 	if !r.ok(err) {
 		return e
@@ -115,19 +115,22 @@ func (r *rewriter) exists(e *plan.ExistsSubquery) sql.Expression {
 	return in
 }
 
-// splitEqualities returns the sides of the equalities between columns that match and columns that
-// don't, and the other conditions.
-func splitEqualities(condition sql.Expression, matches func(*expression.GetField) bool) (matching, others, rest []sql.Expression) {
+// splitCorrelation returns the sides of the equalities between outer and inner columns, the
+// conditions on only outer columns, and the other conditions.
+func splitCorrelation(condition sql.Expression, outer sql.ColSet) (outerKeys, innerKeys, outerOnly, rest []sql.Expression) {
+	isOuter := func(e sql.Expression) bool { return canMove(e) && usedColumns([]sql.Expression{e}).SubsetOf(outer) }
 	for _, c := range expression.SplitConjunction(condition) {
 		sides := c.Children()
-		other := slices.IndexFunc(sides, func(side sql.Expression) bool { return !hasField(side, matches) })
-		if !is[*expression.Equals](c) || other < 0 || hasField(sides[1-other], func(f *expression.GetField) bool { return !matches(f) }) {
+		switch i := slices.IndexFunc(sides, isOuter); {
+		case isOuter(c):
+			outerOnly = append(outerOnly, c)
+		case is[*expression.Equals](c) && i >= 0 && !transform.InspectExpr(sides[1-i], correlates(outer)):
+			outerKeys, innerKeys = append(outerKeys, sides[i]), append(innerKeys, sides[1-i])
+		default:
 			rest = append(rest, c)
-		} else {
-			matching, others = append(matching, sides[1-other]), append(others, sides[other])
 		}
 	}
-	return matching, others, rest
+	return outerKeys, innerKeys, outerOnly, rest
 }
 
 func hasField(e sql.Expression, matches func(*expression.GetField) bool) bool {

@@ -22,6 +22,7 @@ func (t translator) selection(s *ast.Select) {
 		return
 	}
 	t.sources = append(slices.Clip(t.sources), s.From)
+	s.SelectExprs = t.expandStars(s)
 	for _, item := range s.SelectExprs {
 		if item, ok := item.(*ast.AliasedExpr); ok {
 			t.item(item)
