@@ -132,5 +132,6 @@ func TestStarOverCommonColumns(t *testing.T) {
 		{with + "SELECT * FROM a JOIN b USING (X) JOIN c USING (y)", "3|2|1|4"},
 		{with + "SELECT * FROM a NATURAL JOIN b NATURAL RIGHT JOIN c", "3|4|2|1"},
 		{with + "SELECT * FROM a JOIN b USING (x), a d", "2|1|3|1|2"},
+		{with + "SELECT * FROM a, b UNION SELECT * FROM b, c ORDER BY w DESC LIMIT 1", "3|2|4|3"},
 	})
 }

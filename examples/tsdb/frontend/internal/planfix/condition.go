@@ -118,7 +118,10 @@ func (r *rewriter) exists(e *plan.ExistsSubquery) sql.Expression {
 // splitCorrelation returns the sides of the equalities between outer and inner columns, the
 // conditions on only outer columns, and the other conditions.
 func splitCorrelation(condition sql.Expression, outer sql.ColSet) (outerKeys, innerKeys, outerOnly, rest []sql.Expression) {
-	isOuter := func(e sql.Expression) bool { return canMove(e) && usedColumns([]sql.Expression{e}).SubsetOf(outer) }
+	isOuter := func(e sql.Expression) bool {
+		parts := []sql.Expression{e}
+		return anyHas(parts, correlates(outer)) && usedColumns(parts).SubsetOf(outer) && !anyHas(parts, isVolatile) && !anyHas(parts, runsForEachRow)
+	}
 	for _, c := range expression.SplitConjunction(condition) {
 		sides := c.Children()
 		switch i := slices.IndexFunc(sides, isOuter); {

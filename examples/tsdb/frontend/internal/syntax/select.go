@@ -22,7 +22,9 @@ func (t translator) selection(s *ast.Select) {
 		return
 	}
 	t.sources = append(slices.Clip(t.sources), s.From)
-	s.SelectExprs = t.expandStars(s)
+	if slices.ContainsFunc(s.From, mergesColumns) { // the engine would repeat, drop or move the common columns
+		s.SelectExprs = t.expandStars(s)
+	}
 	for _, item := range s.SelectExprs {
 		if item, ok := item.(*ast.AliasedExpr); ok {
 			t.item(item)

@@ -8,12 +8,9 @@ import (
 	ast "github.com/dolthub/vitess/go/vt/sqlparser"
 )
 
-// expandStars lists the columns of each star if s joins by USING or NATURAL. The engine would
-// repeat, drop or move the common columns. It keeps a star whose tables can't be resolved alone.
+// expandStars returns the select list with columns in place of each star. It keeps a star whose
+// tables can't be resolved alone.
 func (t translator) expandStars(s *ast.Select) (items ast.SelectExprs) {
-	if !slices.ContainsFunc(s.From, mergesColumns) {
-		return s.SelectExprs
-	}
 	for _, item := range s.SelectExprs {
 		if star, ok := item.(*ast.StarExpr); ok {
 			if columns, err := t.starColumns(star.TableName, s.From...); err == nil && len(columns) > 0 {

@@ -147,12 +147,7 @@ func (t translator) query(s ast.SelectStatement) ast.SelectStatement {
 			t.operands(s)
 			break
 		}
-		// The engine would skip the OFFSET before it sorts.
-		rows := &ast.Subquery{Select: &ast.SetOp{Type: s.Type, Left: s.Left, Right: s.Right}}
-		return t.query(&ast.Select{
-			With: s.With, SelectExprs: allColumns(rows, s), OrderBy: s.OrderBy, Limit: s.Limit, Into: s.Into,
-			From: ast.TableExprs{&ast.AliasedTableExpr{Expr: rows, As: ast.NewTableIdent("union")}},
-		})
+		return t.enterWith(s.With).sortedSetOperation(s)
 	}
 	return s
 }

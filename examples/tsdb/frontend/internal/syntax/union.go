@@ -2,33 +2,52 @@ package syntax
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	ast "github.com/dolthub/vitess/go/vt/sqlparser"
 )
 
-// allColumns returns a select list for the derived table of a set operation. It numbers the columns
-// of the table, because their names may repeat.
-func allColumns(table *ast.Subquery, s ast.SelectStatement) (items ast.SelectExprs) {
+// sortedSetOperation moves s into a derived table, because the engine would skip the OFFSET before
+// it sorts. It numbers the columns of the table, because their names may repeat.
+func (t translator) sortedSetOperation(s *ast.SetOp) *ast.Select {
+	rows := t.subquery(&ast.Subquery{Select: &ast.SetOp{Type: s.Type, Left: s.Left, Right: s.Right}})
+	from := ast.TableExprs{&ast.AliasedTableExpr{Expr: rows, As: ast.NewTableIdent("union")}}
+	sorted := &ast.Select{From: from, OrderBy: s.OrderBy, Limit: s.Limit, Into: s.Into}
+	for i, name := range t.resultNames(rows.Select) {
+		rows.Columns = append(rows.Columns, columnName(i))
+		sorted.SelectExprs = append(sorted.SelectExprs, &ast.AliasedExpr{Expr: &ast.ColName{Name: columnName(i)}, As: name})
+	}
+	if sorted.SelectExprs == nil {
+		sorted.SelectExprs = ast.SelectExprs{&ast.StarExpr{}}
+	}
+	t.query(sorted)
+	sorted.With = s.With
+	return sorted
+}
+
+// resultNames returns the names of the columns of a translated query, or nil if they are unknown.
+func (t translator) resultNames(s ast.SelectStatement) (names []ast.ColIdent) {
 	switch s := s.(type) {
 	case *ast.SetOp:
-		return allColumns(table, s.Left)
-	case *ast.ParenSelect:
-		return allColumns(table, s.Select)
-	case *ast.Select:
-		var columns ast.Columns
-		for i, item := range s.SelectExprs {
-			if item, ok := item.(*ast.AliasedExpr); ok {
-				columns = append(columns, columnName(i))
-				items = append(items, &ast.AliasedExpr{Expr: &ast.ColName{Name: columnName(i)}, As: nameOf(item)})
-			}
+		if s.With == nil {
+			return t.resultNames(s.Left)
 		}
-		if len(items) == len(s.SelectExprs) {
-			table.Columns = columns
-			return items
+	case *ast.ParenSelect:
+		return t.resultNames(s.Select)
+	case *ast.Select:
+		if s.With != nil {
+			t.with.Ctes = slices.Concat(t.with.Ctes, s.With.Ctes)
+		}
+		for _, item := range t.expandStars(s) {
+			item, ok := item.(*ast.AliasedExpr)
+			if !ok {
+				return nil
+			}
+			names = append(names, nameOf(item))
 		}
 	}
-	return ast.SelectExprs{&ast.StarExpr{}}
+	return names
 }
 
 // maxUnionChain is the longest chain of equal unions that the engine plans. Its time is cubic.
