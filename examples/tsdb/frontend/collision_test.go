@@ -122,3 +122,18 @@ func TestOutdatedFrontendOverwritesNoPoint(t *testing.T) {
 		s.expect("SELECT v FROM "+table, "1")
 	}
 }
+
+func TestReplaceSelectKeepsNanoseconds(t *testing.T) {
+	s := start(t, 1)
+	if code, text := s.post("?db=public", "n,h=a v=1 1000000123\nn,h=b v=2 1000000000\nn,h=b v=3 1000000001"); code != http.StatusNoContent {
+		t.Fatal(code, text)
+	}
+	const multiply = "REPLACE INTO n (ts, h, v) SELECT ts, h, v * 10 FROM n"
+	s.exec(multiply + " WHERE h = 'a'")
+	if _, err := s.db.Exec(multiply); err == nil || !strings.Contains(err.Error(), "1062") {
+		t.Errorf("two rows with the same visible key: got %v, want error 1062", err)
+	}
+	if got := s.query("SELECT GROUP_CONCAT(v ORDER BY v) FROM n"); got != "2,3,10" {
+		t.Errorf("the values are %s, want 2,3,10", got)
+	}
+}

@@ -28,12 +28,18 @@ type inserter struct {
 	table   *table
 	replace bool
 	rows    *sparse.Rows
+	times   storedTimes
 	// reservation is the buffered rows' share of the frontend's memory budget.
 	reservation *cluster.Reservation
 }
 
 // StatementBegin implements sql.EditOpenerCloser.
-func (in *inserter) StatementBegin(*sql.Context) { in.reset() }
+func (in *inserter) StatementBegin(ctx *sql.Context) {
+	in.reset()
+	if s, ok := ctx.Session.(*session); ok {
+		s.inserter = in
+	}
+}
 
 // DiscardChanges implements sql.EditOpenerCloser.
 func (in *inserter) DiscardChanges(*sql.Context, error) error {
@@ -55,7 +61,7 @@ func (in *inserter) StatementComplete(ctx *sql.Context) error {
 }
 
 func (in *inserter) reset() {
-	in.rows = sparse.New(in.table.t.Schema)
+	in.rows, in.times = sparse.New(in.table.t.Schema), storedTimes{}
 	in.reservation.Release()
 }
 
@@ -68,6 +74,9 @@ func (in *inserter) Insert(ctx *sql.Context, row sql.Row) error {
 			return sqlError(erDataOutOfRange, "22003", "column %s: %s", c.GetName(), err)
 		}
 		stored[i] = v
+	}
+	if err := in.restoreTimes(stored); err != nil {
+		return err
 	}
 	cells, err := in.rows.FromDense(stored, nil)
 	if err != nil {
@@ -91,7 +100,10 @@ func (in *inserter) Delete(*sql.Context, sql.Row) error {
 }
 
 // Close implements sql.Closer.
-func (in *inserter) Close(*sql.Context) error {
+func (in *inserter) Close(ctx *sql.Context) error {
+	if s, ok := ctx.Session.(*session); ok {
+		s.inserter = nil
+	}
 	in.reset()
 	return nil
 }

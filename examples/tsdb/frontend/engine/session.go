@@ -19,6 +19,8 @@ type session struct {
 	account *budget.Account
 	// wroteSinceCommit means that rows were written with autocommit off since the last COMMIT.
 	wroteSinceCommit bool
+	// inserter collects the rows of the current statement, or is nil.
+	inserter *inserter
 }
 
 var _ sql.TransactionSession = (*session)(nil)

@@ -146,17 +146,17 @@ func (t *table) Scan(ctx *sql.Context, conditions []cluster.Condition) (sql.RowI
 	if err != nil {
 		return nil, toMySQLError(err)
 	}
-	return &rowIter{rows: rows, schema: t.schema}, nil
+	return &rowIter{rows: rows, table: t}, nil
 }
 
 // rowIter adapts a cluster.RowIter to sql.RowIter, converting each value.
 type rowIter struct {
-	rows   cluster.RowIter
-	schema sql.Schema
+	rows  cluster.RowIter
+	table *table
 }
 
 // Next implements sql.RowIter.
-func (i *rowIter) Next(*sql.Context) (sql.Row, error) {
+func (i *rowIter) Next(ctx *sql.Context) (sql.Row, error) {
 	stored, err := i.rows.Next()
 	if err == io.EOF { //nolint:errorlint // io.EOF is never wrapped here
 		return nil, io.EOF
@@ -164,10 +164,11 @@ func (i *rowIter) Next(*sql.Context) (sql.Row, error) {
 	if err != nil {
 		return nil, toMySQLError(err)
 	}
+	i.table.noteTimes(ctx, stored)
 	row := make(sql.Row, len(stored))
 	for j, v := range stored {
-		if row[j], err = column.Decode(i.schema[j].Type, v); err != nil {
-			return nil, sqlError(erDataOutOfRange, "22003", "column %s: %s", i.schema[j].Name, err)
+		if row[j], err = column.Decode(i.table.schema[j].Type, v); err != nil {
+			return nil, sqlError(erDataOutOfRange, "22003", "column %s: %s", i.table.schema[j].Name, err)
 		}
 	}
 	return row, nil
