@@ -157,7 +157,7 @@ func Run(ctx context.Context, c Config) (err error) {
 	units := &client.UnitCounter{}
 	tables := cluster.New(cluster.Config{
 		Client: cl, Name: name, Logger: c.Logger, Timeout: c.Timeout, Security: nodeTLS, Zone: c.Zone, Limiter: units.EnforceLimits(),
-		WriteMemory: budget.New(c.SQL.MaxMemory).WriteLimit,
+		WriteMemory: budget.New(c.SQL.MaxMemory),
 	})
 	defer func() { err = errors.Join(err, tables.Close()) }()
 	var encryption engine.Encryption

@@ -58,9 +58,9 @@ type Config struct {
 	Security *security.Node
 	// Limiter, if not nil, counts the statements that the frontend itself refuses at a limit.
 	Limiter *client.TableLimiter
-	// WriteMemory returns the bytes that one write may use, which count as 32 MiB to 1 GiB. All writes
-	// together may use 64 MiB more. The default is 256 MiB.
-	WriteMemory func() int64
+	// WriteMemory gives the bytes that one write may use, which count as 32 MiB to 1 GiB. All
+	// writes together may use 64 MiB more. The default is 256 MiB.
+	WriteMemory interface{ WriteLimit() int64 }
 }
 
 // Cluster reads and writes tables. It is safe for concurrent use. Close it when nothing uses it any

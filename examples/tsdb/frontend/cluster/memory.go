@@ -45,7 +45,7 @@ type Reservation struct {
 func (c *Cluster) Reserve() *Reservation {
 	r := &Reservation{memory: &c.memory, maxBytes: defaultWriteMemory}
 	if c.cfg.WriteMemory != nil {
-		r.maxBytes = int(min(max(c.cfg.WriteMemory(), maxSendingBytes), sparse.MaxMemoryBytes))
+		r.maxBytes = int(min(max(c.cfg.WriteMemory.WriteLimit(), maxSendingBytes), sparse.MaxMemoryBytes))
 	}
 	return r
 }

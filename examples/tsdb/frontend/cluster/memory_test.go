@@ -46,9 +46,13 @@ func TestMemoryForWrites(t *testing.T) {
 
 func TestWriteMemoryIsConfigured(t *testing.T) {
 	for configured, want := range map[int64]int{1: 32 << 20, 600 << 20: 600 << 20, 1 << 40: 1 << 30} {
-		c := Cluster{cfg: Config{WriteMemory: func() int64 { return configured }}}
+		c := Cluster{cfg: Config{WriteMemory: fixedLimit(configured)}}
 		if r := c.Reserve(); r.Grow(want) != nil || !errors.Is(r.Grow(1), ErrWriteTooLarge) {
 			t.Errorf("with %d bytes, a write has got %d, want %d", configured, r.bytes, want)
 		}
 	}
 }
+
+type fixedLimit int64
+
+func (l fixedLimit) WriteLimit() int64 { return int64(l) }

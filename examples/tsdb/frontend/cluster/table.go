@@ -50,8 +50,8 @@ type Insert struct {
 	Rows  [][]any
 	// Merge makes a NULL keep the value of the stored row. It needs a schema with a version.
 	Merge bool
-	// Guard, if not nil, limits the changes to stored rows. The rows must then have distinct keys, and
-	// an entry each in Conflicts. Write marks the refused rows there, and stores the others.
+	// Guard, if not nil, limits the changes to stored rows. The rows must then have distinct keys,
+	// and an entry each in Conflicts. Write marks the refused rows there, and stores the others.
 	Guard     *tsdbpb.WriteGuard
 	Conflicts []bool
 	// sparse, if not nil, has the rows in place of Rows.
