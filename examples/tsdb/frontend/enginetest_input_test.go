@@ -102,7 +102,7 @@ func adaptTable(ddl *ast.DDL, reversed bool) string {
 	}
 	for _, c := range ddl.TableSpec.Columns {
 		plain := &ast.ColumnType{Type: c.Type.Type, Unsigned: c.Type.Unsigned, Length: c.Type.Length, Scale: c.Type.Scale}
-		parts = append(parts, fmt.Sprintf("`%s` %s", c.Name, cmp.Or(substituteTypes[strings.ToLower(plain.Type)], ast.String(plain))))
+		parts = append(parts, fmt.Sprintf("%#q %s", c.Name, cmp.Or(substituteTypes[strings.ToLower(plain.Type)], ast.String(plain))))
 		if !bool(c.Type.Autoincrement) && strings.Contains(ast.String(&c.Type), "primary key") {
 			key = append(key, c.Name.String())
 		}
@@ -112,5 +112,5 @@ func adaptTable(ddl *ast.DDL, reversed bool) string {
 	} else if key != nil {
 		parts = append(parts, "PRIMARY KEY (`"+strings.Join(key, "`, `")+"`)")
 	}
-	return fmt.Sprintf("CREATE TABLE `%s` (%s)", ddl.Table.Name, strings.Join(parts, ", "))
+	return fmt.Sprintf("CREATE TABLE %#q (%s)", ddl.Table.Name.String(), strings.Join(parts, ", "))
 }

@@ -105,8 +105,8 @@ func (r *Replica) expireRows(ctx context.Context, tx *sql.Tx, s *State, record *
 	return err
 }
 
-// deleteExpired applies a batch with expire_before to the rows that meet condition, and counts them.
-// Unless undoSeq is 0, it saves them for a rollback of that write.
+// deleteExpired applies a batch with expire_before to the rows that meet condition, and counts
+// them. Unless undoSeq is 0, it saves them for a rollback of that write.
 func (r *Replica) deleteExpired(ctx context.Context, tx *sql.Tx, step *tsdbpb.RowBatch, condition string, undoSeq uint64) (deleted uint64, err error) {
 	t, rest := r.table.Load(), proto.CloneOf(step)
 	for _, g := range t.segments() {

@@ -35,8 +35,8 @@ type AppendResult struct {
 	Previous Position
 	// Records lists the newly stored writes in order, without duplicates.
 	Records []*tsdbpb.LogRecord
-	// Conflicts holds, for each input write, the rows that its guard refuses. A write with such rows
-	// stores nothing, and has the sequence number 0.
+	// Conflicts holds, for each input write, the rows that its guard refuses. A write with such
+	// rows stores nothing, and has the sequence number 0.
 	Conflicts [][]uint32
 }
 

@@ -106,7 +106,7 @@ func applyGlobalSettings(logger *slog.Logger) {
 		redirectEngineLogs(logger)
 		registerReadVariables()
 		debug.SetMaxStack(maxStackBytes)
-		// The engine doubles this buffer until it holds the whole result. An empty buffer stays empty.
+		// The engine doubles this buffer until it holds the whole result. An empty one stays empty.
 		sql.ByteBufPool.New = func() any { return sql.NewByteBuffer(0) }
 		if err := sql.SystemVariables.AssignValues(map[string]any{
 			"time_zone":        "+00:00",

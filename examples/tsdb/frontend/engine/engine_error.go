@@ -63,6 +63,9 @@ func withMySQLCode(err error) error {
 	if strings.Contains(e.Message, "RECURSIVE iteration limit") {
 		return expr.Refuse("WITH RECURSIVE with more than 10,000 steps", "join two shorter series, such as hours and minutes")
 	}
+	if strings.Contains(e.Message, "unknown using join type") {
+		return expr.Refuse("FULL JOIN with USING", "use ON")
+	}
 	for _, m := range errorCodesByMessage {
 		if strings.Contains(e.Message, m.substring) {
 			return mysql.NewSQLError(m.code, m.state, "%s", e.Message)

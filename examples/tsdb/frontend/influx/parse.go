@@ -1,6 +1,7 @@
 package influx
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"math"
@@ -55,6 +56,9 @@ func (s *source) Each(visit func(point) error) error {
 		}
 		p, err := parseLine(text, s.unit, s.now, buffer)
 		if err != nil {
+			if bytes.ContainsRune(bytes.TrimSpace(text), '\r') && !bytes.ContainsRune(text, '\n') {
+				err = errors.New("lines must end in LF or CRLF, not in CR")
+			}
 			s.dropped.add(number, text, err)
 			continue
 		}

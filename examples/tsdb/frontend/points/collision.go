@@ -69,6 +69,9 @@ func (g *collisionGuard) refusal(rule collision.Rule) error {
 	if len(rule.Fixed) > 0 {
 		reason += fmt.Sprintf(" (the key lacks %q)", g.column(rule.Fixed[0]).GetName())
 	}
+	if rule.KeepValues {
+		reason += fmt.Sprintf("; once the senders are corrected, run metactl table alter %s --unset %s", g.table.Name, collision.OptionAmbiguous)
+	}
 	return fmt.Errorf("the point would overwrite a value that may belong to another series, field or time: table %s %s; "+
 		"to keep only the last point, give the table COMMENT 'merge_mode=last_row'", g.table.Name.Table, reason)
 }

@@ -71,7 +71,8 @@ func (r *rowBuilder) typeOf(c *metasrvpb.Column) sql.Type {
 // convert returns the row of p, which is valid until the next call, and the values of p for which
 // the table has no column.
 func (r *rowBuilder) convert(ctx context.Context, p Point) (row sparse.Row, unfit []Value, err error) {
-	row = append(r.buffer[:0], sparse.Cell{Column: r.timeColumn})
+	row = r.buffer[:0]
+	row = append(row, sparse.Cell{Column: r.timeColumn})
 	for _, v := range p.Values {
 		i := r.indexOf(v.Name)
 		switch {

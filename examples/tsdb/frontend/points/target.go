@@ -24,7 +24,7 @@ type target struct {
 	table *cluster.Table
 	// tableErr refuses all points, and columnErr the points with new columns.
 	tableErr, columnErr error
-	// conflicts marks the rows that region leaders have refused. It is nil before the rows are sent.
+	// conflicts marks the rows that region leaders have refused. It is nil before they are sent.
 	conflicts []bool
 
 	// The other fields belong to one pass over the points. builder and guard may be nil.

@@ -60,7 +60,8 @@ func (s *series) labelValues(buffer []points.Value) ([]points.Value, error) {
 		return nil, fmt.Errorf("the series has more than %d labels, or more than %d bytes of labels", cluster.MaxColumns, maxLabelBytes)
 	}
 	slices.SortFunc(s.labels, func(a, b label) int { return strings.Compare(a.name, b.name) })
-	values := append(buffer[:0],
+	values := buffer[:0]
+	values = append(values,
 		points.Value{Name: metricColumn, IsTag: true, Value: s.metric()},
 		points.Value{Name: seriesColumn, IsTag: true, Value: seriesID(s.labels)})
 	for i, l := range s.labels {

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// step is how many bytes a statement may produce between two measurements. So smaller statements
-	// are never refused.
+	// step is how many bytes a statement may produce between two measurements. So smaller
+	// statements are never refused.
 	step = 1 << 20
 	// admissionTimeout is how long a large statement waits for other large statements.
 	admissionTimeout = 10 * time.Second

@@ -238,8 +238,8 @@ func (c *concatenation) result(ctx *sql.Context) (Value, error) {
 			parts, length = append(parts, c.of.Separator), length+int64(len(c.of.Separator))
 		}
 		for i, v := range c.rows[r][:c.of.Arguments] {
-			text, err := toText(v, c.of.operands.shapes[i])
-			if err = cmp.Or(err, budget.Use(ctx, budget.Size(text))); err != nil {
+			text := toText(v, c.of.operands.shapes[i])
+			if err := budget.Use(ctx, budget.Size(text)); err != nil {
 				return nil, err
 			}
 			parts, length = append(parts, text), length+int64(len(text))

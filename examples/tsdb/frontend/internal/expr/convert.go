@@ -91,11 +91,11 @@ func convert(v Value, from, to shape) (Value, error) {
 		if _, ok := v.(string); ok && from.kind == to.kind {
 			return v, nil
 		}
-		text, err := toText(v, from)
+		text := toText(v, from)
 		if to.kind == kindText && !utf8.ValidString(text) {
 			return nil, errNotText
 		}
-		return text, err
+		return text, nil
 	case to.kind == kindJSON:
 		return toJSON(v, from)
 	case to.kind == kindTime:
@@ -173,7 +173,7 @@ func toDecimal(v Value, from shape, whole bool) (decimal.Decimal, error) {
 			v = round(v, 0)
 		}
 		from.scale = 0 // MySQL keeps a fraction only if there is one
-		text, _ := toText(v, from)
+		text := toText(v, from)
 		return decimal.NewFromString(text[:1] + timeSeparators.Replace(text[1:]))
 	case types.JSONDocument:
 		return toDecimal(x.Val, from, whole)
@@ -212,29 +212,29 @@ func round(v Value, scale int32) Value {
 	return v
 }
 
-func toText(v Value, from shape) (string, error) {
+func toText(v Value, from shape) string {
 	switch x := v.(type) {
 	case string:
-		return x, nil
+		return x
 	case decimal.Decimal:
-		return x.StringFixed(from.scale), nil
+		return x.StringFixed(from.scale)
 	case float64:
 		if from.isSingle { // FLOAT shows six digits
 			x, _ = strconv.ParseFloat(strconv.FormatFloat(x, 'e', 5, 64), 64)
 		}
-		return FormatFloat(x), nil
+		return FormatFloat(x)
 	case time.Time:
 		if from.kind == kindDate {
-			return x.Format(time.DateOnly), nil
+			return x.Format(time.DateOnly)
 		}
-		return x.Format(time.DateTime) + fraction(time.Duration(x.Nanosecond()), from.scale), nil
+		return x.Format(time.DateTime) + fraction(time.Duration(x.Nanosecond()), from.scale)
 	case types.Timespan:
 		whole, _, _ := strings.Cut(x.String(), ".")
-		return whole + fraction(x.AsTimeDuration().Abs()%time.Second, from.scale), nil
+		return whole + fraction(x.AsTimeDuration().Abs()%time.Second, from.scale)
 	case types.JSONDocument:
-		return string(appendJSON(nil, x.Val)), nil
+		return string(appendJSON(nil, x.Val))
 	}
-	return fmt.Sprint(v), nil
+	return fmt.Sprint(v)
 }
 
 // FormatFloat formats a DOUBLE as MySQL does.

@@ -92,5 +92,6 @@ func isTemporary(err error) bool {
 	case codes.Unavailable, codes.DeadlineExceeded, codes.ResourceExhausted, codes.Aborted:
 		return true
 	}
-	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, metasrv.ErrNoLiveDatanode) || errors.Is(err, metasrv.ErrSchemaNotRestored)
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, metasrv.ErrNoLiveDatanode) ||
+		errors.Is(err, metasrv.ErrSchemaNotRestored) || errors.Is(err, metasrv.ErrClusterMismatch)
 }

@@ -15,8 +15,10 @@ import (
 )
 
 func TestWaitingForARestoreIsTemporary(t *testing.T) {
-	if err := fmt.Errorf("add a column: %w", metasrv.ErrSchemaNotRestored.With("table 1024 waits")); !isTemporary(err) {
-		t.Errorf("%v isn't temporary", err)
+	for _, cause := range []error{metasrv.ErrSchemaNotRestored, metasrv.ErrClusterMismatch} {
+		if err := fmt.Errorf("add a column: %w", cause); !isTemporary(err) {
+			t.Errorf("%v isn't temporary", err)
+		}
 	}
 }
 

@@ -180,13 +180,12 @@ func (g *joinGraph) Close(ctx *sql.Context) (err error) {
 	return err
 }
 
-// link says what connects two inputs. A greater link is joined first.
+// link says what connects two inputs, or is 0. A greater link is joined first.
 type link int
 
 const (
-	unlinked link = iota
 	// byOperand links a and b in a.x + b.x = c.x.
-	byOperand
+	byOperand link = iota + 1
 	byCondition
 	byEquality
 )

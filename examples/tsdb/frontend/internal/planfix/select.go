@@ -37,7 +37,7 @@ func (r *rewriter) selection(items []sql.Expression, c *clauses, from sql.Node) 
 		values := each(results[:len(items)], s.lift)
 		aliases, having = each(aliases, s.lift), s.lift(having)
 		s.isSorting = true
-		results = append(values, each(results[len(items):], s.lift)...)
+		results = slices.Concat(values, each(results[len(items):], s.lift))
 		n, aliases = r.computeAliases(plan.NewGroupBy(s.selected(), groupKeys, n), aliases, append(results, having))
 	}
 	if r.rejectAggregates(having); !isTrue(having) {
