@@ -20,7 +20,7 @@ const (
 // expansion bounds the plan of a statement. The plan has a copy of a WITH query or of an aliased
 // expression for each use, so it can be exponentially larger than the text.
 type expansion struct {
-	ctx context.Context //nolint:containedctx // it lives as long as one call of Translate
+	ctx context.Context
 	// bytes has the size of the plan of each translated SELECT.
 	bytes map[*ast.Select]int64
 	// err is the refusal by the memory budget.
