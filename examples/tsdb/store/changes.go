@@ -164,7 +164,8 @@ func (t capturedTable) scan(ctx context.Context, tx *sql.Tx, c *tableCursor, lim
 
 func (t capturedTable) copyChanges(ctx context.Context, tx *sql.Tx, c *tableCursor, through int64, yield func(capturedRow) error) error {
 	// The order matters, because a deleted row may come back in another chunk.
-	keys := fmt.Sprintf("SELECT %[1]s FROM %[2]s_changes WHERE n > ? AND n <= ? GROUP BY %[1]s ORDER BY max(n) LIMIT -1", joinColumns(t.key, "k%[2]d", ", "), t.name)
+	keys := fmt.Sprintf("SELECT %[1]s FROM %[2]s_changes WHERE n > ? AND n <= ? GROUP BY %[1]s ORDER BY max(n) LIMIT -1",
+		joinColumns(t.key, "k%[2]d", ", "), t.name)
 	statement := fmt.Sprintf("SELECT c.*, %s FROM (%s) AS c%s LEFT JOIN %s AS t ON %s",
 		commaList(append([]string{"t." + t.key[0]}, t.columns...)), keys, t.joinChunk("k0"), t.name, joinColumns(t.key, "t.%s = c.k%d", " AND "))
 	err := forEachRow(ctx, tx, statement, []any{c.Change, through}, func(values []any) error {
