@@ -24,7 +24,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testscript.Main(leakChecked{m}, map[string]func(){"metasrv": main, hangingMember: hang})
+	testscript.Main(leakChecked{m}, map[string]func(){"metasrv": main, hangingMember: hang, stoppingMember: stopAtFirstSignal})
 }
 
 // leakChecked makes the tests fail if a goroutine is left at the end.

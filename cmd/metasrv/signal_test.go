@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -74,6 +75,17 @@ func (p *process) signal(signals ...syscall.Signal) {
 	}
 }
 
+// interruptUntilExit sends SIGINT without a pause until the process exits, and returns its result.
+func (p *process) interruptUntilExit() error {
+	var sender sync.WaitGroup
+	defer sender.Wait()
+	sender.Go(func() {
+		for p.Process.Signal(os.Interrupt) == nil {
+		}
+	})
+	return p.Wait()
+}
+
 // fillLog writes to the pipe of the log until the pipe is full.
 func (p *process) fillLog() {
 	p.t.Helper()
@@ -115,17 +127,33 @@ func TestSignalsDoNotKillMembers(t *testing.T) {
 	p.until("goroutine profile")
 	_ = p.pipe.Close()
 	p.signal(syscall.SIGQUIT, syscall.SIGHUP) // both write to the broken pipe
-	ended := make(chan error, 1)
-	go func() { ended <- p.Wait() }()
-	for {
-		_ = p.Process.Signal(os.Interrupt) // it fails when the process has ended
-		select {
-		case err := <-ended:
-			if err != nil {
-				t.Errorf("the member did not stop in an orderly way: %v", err)
-			}
-			return
-		case <-time.After(time.Millisecond):
+	if err := p.interruptUntilExit(); err != nil {
+		t.Errorf("the member did not stop in an orderly way: %v", err)
+	}
+}
+
+// stoppingMember is a program that catches signals as a member does, and stops at the first one.
+const stoppingMember = "stopping-member"
+
+func stopAtFirstSignal() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	defer stop()
+	ctx, caught := catchSignals(ctx, io.Discard, slog.New(slog.DiscardHandler))
+	defer caught.release()
+	_, _ = os.Stderr.WriteString("started\n")
+	<-ctx.Done()
+}
+
+// A signal that arrives while a member releases its handlers doesn't change the exit code. The
+// window is short, so the test stops many processes.
+func TestLateSignalsDoNotKillMembers(t *testing.T) {
+	suite.E2E(t)
+	t.Parallel()
+	for range 50 {
+		p := startProgram(t, stoppingMember)
+		p.until("started")
+		if err := p.interruptUntilExit(); err != nil {
+			t.Fatalf("the process ended with %v", err)
 		}
 	}
 }
@@ -134,7 +162,7 @@ func TestSignalsDoNotKillMembers(t *testing.T) {
 func TestTerminalOfDevEnds(t *testing.T) {
 	suite.E2E(t)
 	t.Setenv("TMPDIR", t.TempDir())
-	// Other tests run commands that ignore SIGHUP, and a new process would inherit that.
+	// Under nohup, the tests ignore SIGHUP, and a new process would inherit that.
 	caught := make(chan os.Signal, 1)
 	signal.Notify(caught, syscall.SIGHUP)
 	defer signal.Stop(caught)

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -145,12 +146,14 @@ func (s *signalHandler) handle(w io.Writer, log *slog.Logger) {
 	}
 }
 
-// release stops the signal handlers after shutdown. Later signals are ignored, so that they can't
+// release stops the signal handlers after shutdown. Later signals are discarded, so that they can't
 // change the exit code.
 func (s *signalHandler) release() {
-	signal.Ignore(append(stopSignals(), syscall.SIGHUP, syscall.SIGQUIT)...)
-	signal.Ignore(ignoredSignals()...)
-	signal.Ignore(abortSignals()...)
+	// signal.Ignore would race with a signal that is being delivered: the Go runtime then takes the
+	// default action, which kills the process.
+	discarded := make(chan os.Signal, 1)
+	signal.Notify(discarded, syscall.SIGHUP, syscall.SIGQUIT)
+	signal.Notify(discarded, slices.Concat(stopSignals(), ignoredSignals(), abortSignals())...)
 	signal.Stop(s.caught)
 	signal.Stop(s.aborts)
 	close(s.caught)
