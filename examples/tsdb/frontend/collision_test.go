@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/points"
 )
@@ -48,6 +49,39 @@ func TestPointsThatShareAKey(t *testing.T) {
 
 	s.writeLines("m1,host=c,core=0 v=1 5")
 	s.refuseLine(1, `m1,host=c core="0",v=2 5`)
+
+	s.writeLines(`field,host=a core="0",v=1 5`)
+	s.refuseLine(1, "field,host=a,core=0 v=2 5")
+	s.refuseLine(2, `both,host=a core="0",v=1 5`, "both,host=a,core=0 v=2 5")
+}
+
+func TestRefusedLineDoesNotCostLaterLines(t *testing.T) {
+	s := start(t, 1)
+	s.exec("CREATE TABLE m (host VARCHAR(9), ts DATETIME, core VARCHAR(9), v DOUBLE, PRIMARY KEY (host, ts))")
+	s.writeLines("m,host=a,core=0 v=1 5")
+	s.refuseLine(1, "m,host=a,core=1 v=2 5", "m,host=a,core=0 v=3 5", "m,host=b,core=0 v=4 5")
+	s.expect("SELECT v FROM m ORDER BY host", "3\n4")
+
+	for table, bad := range map[string]string{"tag": ",host=" + strings.Repeat("x", 256) + ` v="s"`, "field": ` v="` + strings.Repeat("x", 1<<16) + `"`} {
+		if status, text := s.post("", table+bad+"\n"+table+",host=a v=1"); status != http.StatusBadRequest || !strings.Contains(text, "dropped=1") {
+			t.Errorf("a long %s: %d %s", table, status, text)
+		}
+		s.expect("SELECT v FROM "+table, "1")
+	}
+}
+
+// Without the option, the region leader would let later points overwrite the row.
+func TestPointIsRefusedIfItsOptionCannotBeSet(t *testing.T) {
+	s := start(t, 1)
+	var columns, tags string
+	for i := range catalog.MaxOptions + 1 {
+		columns, tags = columns+fmt.Sprintf(", t%d VARCHAR(9)", i), tags+fmt.Sprintf(",t%d=a", i)
+	}
+	s.exec("CREATE TABLE m (ts DATETIME PRIMARY KEY, v DOUBLE" + columns + ")")
+	if status, text := s.post("", "m"+tags+" v=1 5\nm v=2 6"); status != http.StatusBadRequest || !strings.Contains(text, "partial write: line 1") {
+		t.Errorf("%d %s", status, text)
+	}
+	s.expect("SELECT v FROM m", "2")
 }
 
 // refuseLine sends lines, of which only the line with the given number must collide.

@@ -1,7 +1,7 @@
 package points
 
 import (
-	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -16,34 +16,59 @@ import (
 // collisionGuard refuses a point that would overwrite another series, field or time of its write.
 type collisionGuard struct {
 	*rowBuilder
-	// recorded is the rule of the table. rule adds what the accepted points need.
-	recorded, rule collision.Rule
-	earlier        sparse.Row
+	// rule is the table's rule, extended by what the accepted points need. options would record that
+	// extension in the table, so that region leaders also check the later points of all frontends.
+	rule    collision.Rule
+	options []*metasrvpb.TableChange
+	// optionErr, if not nil, refuses the points that need options.
+	optionErr error
+	earlier   sparse.Row
 }
 
 // newCollisionGuard returns nil if the table keeps all rows, or is meant to keep only the last.
-func newCollisionGuard(r *rowBuilder) *collisionGuard {
+func newCollisionGuard(r *rowBuilder, optionErr error) *collisionGuard {
 	s := r.table.Schema
 	if len(s.GetPrimaryKey()) == 0 || s.GetOptions()[cluster.OptionMergeMode] == cluster.MergeLastRow {
 		return nil
 	}
-	rule := collision.NewRule(s, r.column(r.timeColumn).GetName())
-	return &collisionGuard{rowBuilder: r, recorded: rule, rule: rule}
+	// During an upgrade, a table may not change. A later point then sets the options.
+	if cluster.NeedsUpgrade(optionErr) || errors.Is(optionErr, errors.ErrUnsupported) {
+		optionErr = nil
+	}
+	return &collisionGuard{rowBuilder: r, rule: collision.NewRule(s, r.column(r.timeColumn).GetName()), optionErr: optionErr}
 }
 
-// admit returns an error if p collides with an earlier point. Otherwise it extends the rule for p.
-func (g *collisionGuard) admit(p Point, row sparse.Row) error {
-	rule := g.rule
+// ruleFor returns the rule with what p needs, and the options that record the difference.
+func (g *collisionGuard) ruleFor(p Point) (rule collision.Rule, options []*metasrvpb.TableChange) {
+	rule = g.rule
+	keepValues := func(name string) {
+		if !rule.KeepValues {
+			rule.KeepValues, options = true, append(options, tableschema.SetOption(collision.OptionAmbiguous, name))
+		}
+	}
+	if p.Table != g.table.Name.Table {
+		keepValues(p.Table)
+	}
 	for _, v := range p.Values {
 		i := g.indexOf(v.Name)
 		_, isText := v.Value.(string)
 		holdsTags := g.rows.IsKey(i) || slices.Contains(rule.Fixed, i)
-		if p.Table != g.table.Name.Table || v.Name != g.column(i).GetName() || isText && !v.IsTag && holdsTags {
-			rule.KeepValues = true
+		holdsFields := !holdsTags && g.column(i).GetNativeType() == textFieldType
+		if v.Name != g.column(i).GetName() || v.IsTag && holdsFields || isText && !v.IsTag && holdsTags {
+			keepValues(v.Name)
 		}
 		if v.IsTag && !holdsTags {
-			rule.Fixed = append(rule.Fixed, i)
+			rule.Fixed, options = append(rule.Fixed, i), append(options, tableschema.SetOption(collision.TagOption(g.table.Schema, i), "true"))
 		}
+	}
+	return rule, options
+}
+
+// admit returns an error if p collides with an earlier point. Otherwise it extends the rule for p.
+func (g *collisionGuard) admit(p Point, row sparse.Row) error {
+	rule, options := g.ruleFor(p)
+	if len(options) > 0 && g.optionErr != nil {
+		return fmt.Errorf("later points could overwrite the point, because an option of table %s can't be set: %w", g.table.Name.Table, g.optionErr)
 	}
 	if rule.IsEmpty() {
 		return nil
@@ -57,7 +82,7 @@ func (g *collisionGuard) admit(p Point, row sparse.Row) error {
 			return g.refusal(rule)
 		}
 	}
-	g.rule = rule
+	g.rule, g.options = rule, append(g.options, options...)
 	return nil
 }
 
@@ -70,34 +95,20 @@ func (g *collisionGuard) refusal(rule collision.Rule) error {
 		reason += fmt.Sprintf(" (the key lacks %q)", g.column(rule.Fixed[0]).GetName())
 	}
 	if rule.KeepValues {
+		if name := g.table.Schema.GetOptions()[collision.OptionAmbiguous]; name != "" {
+			reason += fmt.Sprintf(" (first %q)", name)
+		}
 		reason += fmt.Sprintf("; once the senders are corrected, run metactl table alter %s --unset %s", g.table.Name, collision.OptionAmbiguous)
 	}
 	return fmt.Errorf("the point would overwrite a value that may belong to another series, field or time: table %s %s; "+
 		"to keep only the last point, give the table COMMENT 'merge_mode=last_row'", g.table.Name.Table, reason)
 }
 
-// protect makes the region leaders check the rows of in. It first records the rule in the options
-// of the table, so that they also check the later points of all frontends.
-func (g *collisionGuard) protect(ctx context.Context, w Writer, in *cluster.Insert) error {
+// protect makes the region leaders check the rows of in.
+func (g *collisionGuard) protect(in *cluster.Insert) {
 	in.Guard, in.Conflicts = &tsdbpb.WriteGuard{KeepValues: g.rule.KeepValues}, make([]bool, g.rows.Len())
-	var changes []*metasrvpb.TableChange
-	for n, i := range g.rule.Fixed {
-		if in.Guard.FixedColumns = append(in.Guard.FixedColumns, g.column(i).GetName()); n >= len(g.recorded.Fixed) {
-			changes = append(changes, tableschema.SetOption(collision.TagOption(g.table.Schema, i), "true"))
-		}
+	for _, i := range g.rule.Fixed {
+		in.Guard.FixedColumns = append(in.Guard.FixedColumns, g.column(i).GetName())
 	}
-	if g.rule.KeepValues && !g.recorded.KeepValues {
-		changes = append(changes, tableschema.SetOption(collision.OptionAmbiguous, "true"))
-	}
-	canMerge := g.table.Schema.GetVersion() > 0
-	if len(changes) > 0 {
-		// During an upgrade, a table may not change. A later point then sets the options.
-		_, err := w.changeTable(ctx, g.table, changes)
-		if err != nil && !isRefusal(err) {
-			return err
-		}
-		canMerge = canMerge || err == nil
-	}
-	in.Merge = in.Merge || g.rule.KeepValues && canMerge
-	return nil
+	in.Merge = in.Merge || g.rule.KeepValues && g.table.Schema.GetVersion() > 0
 }

@@ -1,6 +1,7 @@
 package points
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -29,12 +30,17 @@ type columnCollector struct {
 	existing []*metasrvpb.Column
 	// added has the first value of each name, by the name in lower case.
 	added map[string]Value
+	types typeCache
 }
 
 // add adds columns for the values of a point. If one of them is invalid, it adds none.
-func (c *columnCollector) add(values []Value) error {
+func (c *columnCollector) add(ctx context.Context, values []Value) error {
 	var fresh []Value
 	for _, v := range values {
+		column := columnFor(v)
+		if _, err := convertValue(ctx, v, column, c.types.of(column)); err != nil {
+			return fmt.Errorf("%q: %w", v.Name, err)
+		}
 		switch first, known := c.added[strings.ToLower(v.Name)]; {
 		case !known:
 			if err := metasrv.ValidateColumnName("column", v.Name); err != nil {
@@ -43,7 +49,7 @@ func (c *columnCollector) add(values []Value) error {
 			fresh = append(fresh, v)
 		case v.IsTag != first.IsTag:
 			return fmt.Errorf("%q is a tag and a field", v.Name)
-		case columnFor(v).GetType() != columnFor(first).GetType():
+		case column.GetType() != columnFor(first).GetType():
 			return fmt.Errorf("field %q is %s here and %s before", v.Name, v.kind(), first.kind())
 		}
 	}
@@ -102,7 +108,7 @@ func columnFor(v Value) *metasrvpb.Column {
 	case float64:
 		c.Type, c.NativeType = metasrvpb.DataType_DATA_TYPE_FLOAT64, "double"
 	default:
-		c.Type, c.NativeType = metasrvpb.DataType_DATA_TYPE_STRING, "text"
+		c.Type, c.NativeType = metasrvpb.DataType_DATA_TYPE_STRING, textFieldType
 	}
 	return c
 }

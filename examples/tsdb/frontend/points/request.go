@@ -12,8 +12,13 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 )
 
-// maxPasses limits how often one write asks for tables and columns while others change them.
-const maxPasses = 9
+const (
+	// maxPasses limits how often one write asks for tables and columns while others change them.
+	maxPasses = 9
+	// maxRetries limits how often displaced points are written again, and maxDisplacedValues limits
+	// their size. Further points are refused.
+	maxRetries, maxDisplacedValues = 3, 10_000
+)
 
 // request is a write in progress. It keeps rows but no points, which need much more memory. So it
 // makes another pass over its source when it has changed tables, or to name conflicting points.
@@ -29,20 +34,24 @@ type request struct {
 	byName map[string]*target
 	// absent finds the targets without a table by foldCase of their names.
 	absent map[string]*target
+	// displaced has the points that were refused with a displacedError, and are to be retried.
+	displaced                []Point
+	displacedValues, retries int
 }
 
 func (w Writer) newRequest(schema string, source Source, charge func(bytes int) error) *request {
 	return &request{Writer: w, schema: schema, source: source, charge: charge, byName: map[string]*target{}, absent: map[string]*target{}}
 }
 
-// convert converts all points to rows, after it has created the tables and columns that they need.
+// convert converts all points to rows, after it has created the tables, columns and options
+// that they need.
 func (r *request) convert(ctx context.Context) error {
 	var incomplete []*target
 	for range maxPasses {
 		if err := r.pass(ctx); err != nil {
 			return err
 		}
-		incomplete = slices.DeleteFunc(slices.Clone(r.targets), func(t *target) bool { return len(t.missing.added) == 0 })
+		incomplete = slices.DeleteFunc(slices.Clone(r.targets), (*target).isComplete)
 		if len(incomplete) == 0 {
 			return nil
 		}
@@ -89,7 +98,11 @@ func (r *request) add(ctx context.Context, p Point) error {
 		}
 	}
 	before := t.memoryBytes()
-	if err := t.add(ctx, p); err != nil {
+	err := t.add(ctx, p)
+	if _, isDisplaced := errors.AsType[displacedError](err); isDisplaced && r.retries < maxRetries && r.displacedValues < maxDisplacedValues {
+		p.Values = slices.Clone(p.Values)
+		r.displaced, r.displacedValues = append(r.displaced, p), r.displacedValues+len(p.Values)
+	} else if err != nil {
 		r.source.Refuse(p, err)
 	}
 	return cmp.Or(ctx.Err(), r.grow(t.memoryBytes()-before))
@@ -128,9 +141,7 @@ func (r *request) write(ctx context.Context) (rows int, err error) {
 		}
 		in := cluster.InsertFor(r.Store, t.table, t.builder.rows)
 		if in.Merge = !r.Replace && t.table.MergesPoints(); t.guard != nil {
-			if err := t.guard.protect(ctx, r.Writer, &in); err != nil {
-				return 0, err
-			}
+			t.guard.protect(&in)
 		}
 		inserts, rows, t.conflicts = append(inserts, in), rows+t.builder.rows.Len(), in.Conflicts
 	}
@@ -140,5 +151,22 @@ func (r *request) write(ctx context.Context) (rows int, err error) {
 	if err := r.Store.Write(ctx, inserts...); err != nil || !slices.ContainsFunc(r.targets, (*target).hasConflicts) {
 		return rows, err
 	}
-	return rows, r.pass(ctx) // builds the same rows, and refuses the points of the conflicting ones
+	// This builds the same rows, and refuses the points of the conflicting ones.
+	if err := r.pass(ctx); err != nil || len(r.displaced) == 0 {
+		return rows, err
+	}
+	more, err := r.retryDisplaced(ctx)
+	return rows + more, err
+}
+
+// retryDisplaced writes the displaced points, and returns the number of rows that it sent.
+func (r *request) retryDisplaced(ctx context.Context) (rows int, err error) {
+	source := &list{points: r.displaced}
+	retry := r.newRequest(r.schema, source, source.charge)
+	retry.retries = r.retries + 1
+	rows, err = retry.write(ctx)
+	for _, refusal := range source.refused {
+		r.source.Refuse(Point{Number: refusal.Number}, refusal.Err)
+	}
+	return rows, err
 }

@@ -20,15 +20,28 @@ type rowBuilder struct {
 	timeColumn int
 	// required has the columns that each point must have. A missing tag is empty, as in InfluxDB.
 	required []int
-	// indexByName and types cache indexOf and typeOf.
+	// indexByName caches indexOf.
 	indexByName map[string]int
-	types       map[columnType]sql.Type
+	types       typeCache
 	buffer      sparse.Row
 }
+
+// typeCache caches column.ToSQL.
+type typeCache map[columnType]sql.Type
 
 type columnType struct {
 	stored metasrvpb.DataType
 	native string
+}
+
+func (types typeCache) of(c *metasrvpb.Column) sql.Type {
+	key := columnType{c.GetType(), c.GetNativeType()}
+	t, known := types[key]
+	if !known {
+		t = column.ToSQL(c)
+		types[key] = t
+	}
+	return t
 }
 
 func newRowBuilder(t *cluster.Table) (*rowBuilder, error) {
@@ -36,7 +49,7 @@ func newRowBuilder(t *cluster.Table) (*rowBuilder, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &rowBuilder{table: t, rows: sparse.New(t.Schema), timeColumn: at, indexByName: map[string]int{}, types: map[columnType]sql.Type{}}
+	r := &rowBuilder{table: t, rows: sparse.New(t.Schema), timeColumn: at, indexByName: map[string]int{}, types: typeCache{}}
 	for i, c := range t.Schema.GetColumns() {
 		if (r.rows.IsKey(i) || !c.GetNullable()) && r.rows.Value(nil, i).IsNull() {
 			r.required = append(r.required, i)
@@ -58,37 +71,27 @@ func (r *rowBuilder) indexOf(name string) int {
 	return i
 }
 
-func (r *rowBuilder) typeOf(c *metasrvpb.Column) sql.Type {
-	key := columnType{c.GetType(), c.GetNativeType()}
-	t, known := r.types[key]
-	if !known {
-		t = column.ToSQL(c)
-		r.types[key] = t
-	}
-	return t
-}
-
 // convert returns the row of p, which is valid until the next call, and the values of p for which
 // the table has no column.
-func (r *rowBuilder) convert(ctx context.Context, p Point) (row sparse.Row, unfit []Value, err error) {
+func (r *rowBuilder) convert(ctx context.Context, p Point) (row sparse.Row, unknown []Value, err error) {
 	row = r.buffer[:0]
 	row = append(row, sparse.Cell{Column: r.timeColumn})
 	for _, v := range p.Values {
 		i := r.indexOf(v.Name)
 		switch {
 		case i < 0:
-			unfit = append(unfit, v)
+			unknown = append(unknown, v)
 			continue
 		case i == r.timeColumn:
 			return nil, nil, fmt.Errorf("%q is the column for the time of points", v.Name)
 		}
-		stored, err := convertValue(ctx, v, r.column(i), r.typeOf(r.column(i)))
+		stored, err := convertValue(ctx, v, r.column(i), r.types.of(r.column(i)))
 		if err != nil {
 			return nil, nil, fmt.Errorf("%q: %w", v.Name, err)
 		}
 		row = append(row, sparse.Cell{Column: i, Value: column.ToPartitionValue(stored)})
 	}
-	ts, err := encodeTimestamp(ctx, p.Time, r.typeOf(r.column(r.timeColumn)))
+	ts, err := encodeTimestamp(ctx, p.Time, r.types.of(r.column(r.timeColumn)))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -104,5 +107,5 @@ func (r *rowBuilder) convert(ctx context.Context, p Point) (row sparse.Row, unfi
 			return nil, nil, fmt.Errorf("%q is missing, and can't be NULL", r.column(i).GetName())
 		}
 	}
-	return row, unfit, nil
+	return row, unknown, nil
 }

@@ -19,6 +19,7 @@ const (
 	timeColumn      = "ts"
 	timeType        = "datetime(6)"
 	tagType         = "varchar(255)"
+	textFieldType   = "text"
 	optionCreatedBy = "created_by"
 )
 

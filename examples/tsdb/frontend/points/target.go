@@ -9,6 +9,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/sparse"
 )
 
 // These constants estimate the memory for a table of a write, and for a name in one of its maps.
@@ -22,8 +23,9 @@ type target struct {
 	name metasrv.TableName
 	// table is nil if the table doesn't exist.
 	table *cluster.Table
-	// tableErr refuses all points, and columnErr the points with new columns.
-	tableErr, columnErr error
+	// tableErr refuses all points, and columnErr the points with new columns. optionErr is the
+	// reason why the options of the guard can't be set.
+	tableErr, columnErr, optionErr error
 	// conflicts marks the rows that region leaders have refused. It is nil before they are sent.
 	conflicts []bool
 
@@ -37,14 +39,14 @@ type target struct {
 
 // beginPass forgets all points. With replace, any point may replace the row with its key.
 func (t *target) beginPass(replace bool) {
-	t.builder, t.guard, t.missing, t.accepted = nil, nil, &columnCollector{added: map[string]Value{}}, 0
+	t.builder, t.guard, t.missing, t.accepted = nil, nil, &columnCollector{added: map[string]Value{}, types: typeCache{}}, 0
 	if t.table == nil {
 		return
 	}
 	t.missing.existing = t.table.Schema.GetColumns()
 	t.builder, t.tableErr = newRowBuilder(t.table)
 	if t.tableErr == nil && !replace {
-		t.guard = newCollisionGuard(t.builder)
+		t.guard = newCollisionGuard(t.builder, t.optionErr)
 	}
 }
 
@@ -59,29 +61,45 @@ func (t *target) add(ctx context.Context, p Point) error {
 	case !slices.ContainsFunc(p.Values, func(v Value) bool { return !v.IsTag }):
 		return errors.New("the point has no field")
 	default:
-		return t.missing.add(p.Values)
+		return t.missing.add(ctx, p.Values)
 	}
-	row, unfit, err := t.builder.convert(ctx, p)
+	row, unknown, err := t.builder.convert(ctx, p)
 	switch {
 	case err != nil:
 		return err
-	case len(unfit) > 0 && t.columnErr != nil:
-		return fmt.Errorf("table %s has no column %.255q, and it can't be added: %w", t.name.Table, unfit[0].Name, t.columnErr)
-	case len(unfit) > 0:
-		return t.missing.add(unfit)
+	case len(unknown) > 0 && t.columnErr != nil:
+		return fmt.Errorf("table %s has no column %.255q, and it can't be added: %w", t.name.Table, unknown[0].Name, t.columnErr)
+	case len(unknown) > 0:
+		return t.missing.add(ctx, unknown)
 	case t.guard != nil:
-		if err := t.guard.admit(p, row); err != nil {
+		if err := t.guard.admit(p, row); err != nil && t.isConflicting(row) {
+			return displacedError{err}
+		} else if err != nil {
 			return err
 		}
 	}
-	t.builder.rows.Put(row, true)
-	if t.conflicts != nil {
-		if at, _ := t.builder.rows.Find(row); t.conflicts[at] {
-			return t.guard.refusal(t.guard.rule)
-		}
+	if t.builder.rows.Put(row, true); t.isConflicting(row) {
+		return t.guard.refusal(t.guard.rule)
 	}
 	t.accepted++
 	return nil
+}
+
+// displacedError refuses a point because of an earlier point that a region leader has refused.
+type displacedError struct{ error }
+
+// isConflicting reports whether a region leader has refused the row with the key of row.
+func (t *target) isConflicting(row sparse.Row) bool {
+	if t.conflicts == nil {
+		return false
+	}
+	at, found := t.builder.rows.Find(row)
+	return found && t.conflicts[at]
+}
+
+// isComplete reports whether the table has the columns and options that its points need.
+func (t *target) isComplete() bool {
+	return len(t.missing.added) == 0 && (t.guard == nil || len(t.guard.options) == 0 || t.optionErr != nil)
 }
 
 func (t *target) hasConflicts() bool { return slices.Contains(t.conflicts, true) }
@@ -95,7 +113,7 @@ func (t *target) memoryBytes() int {
 	return bytes
 }
 
-// extend creates the table, or adds its missing columns.
+// extend creates the table, or adds its missing columns, or else sets its missing options.
 func (w Writer) extend(ctx context.Context, t *target) (err error) {
 	if t.table == nil {
 		if t.table, err = w.getOrCreateTable(ctx, w.inferTable(t.name, t.missing)); isRefusal(err) {
@@ -103,12 +121,16 @@ func (w Writer) extend(ctx context.Context, t *target) (err error) {
 		}
 		return err
 	}
-	changed, err := w.changeTable(ctx, t.table, t.missing.changes(len(t.table.Schema.GetPrimaryKey()) > 0))
+	changes, refusal := t.missing.changes(len(t.table.Schema.GetPrimaryKey()) > 0), &t.columnErr
+	if len(changes) == 0 {
+		changes, refusal = t.guard.options, &t.optionErr
+	}
+	changed, err := w.changeTable(ctx, t.table, changes)
 	switch {
 	case errors.Is(err, metasrv.ErrColumnExists): // another writer has added it with another type
 		t.table, err = w.Store.Table(ctx, t.name)
 	case isRefusal(err):
-		t.columnErr, err = err, nil
+		*refusal, err = err, nil
 	default:
 		t.table = changed
 	}

@@ -37,7 +37,8 @@ type Source interface {
 	// Each forgets all refusals, and calls visit for each point until visit returns an error. It
 	// may reuse the memory of Point.Values.
 	Each(visit func(Point) error) error
-	// Refuse records why the point that is being visited can't be stored.
+	// Refuse records why a point of the latest call of Each can't be stored. Unless Writer.Replace
+	// is set, p may have only its Number.
 	Refuse(p Point, err error)
 }
 

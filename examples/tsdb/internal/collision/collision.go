@@ -12,7 +12,7 @@ import (
 )
 
 // OptionAmbiguous marks a table whose points differ in ways that rows don't record: in the letter
-// case of a name, or in whether a name is a tag or a field.
+// case of a name, or in whether a name is a tag or a field. Its value is the first such name.
 const OptionAmbiguous = "ambiguous_points"
 
 // TagOption returns the table option that marks a column outside the primary key as a tag.
