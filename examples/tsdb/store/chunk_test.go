@@ -224,6 +224,30 @@ func TestSeriesWithManyTags(t *testing.T) {
 	}
 }
 
+// The time to live may be raised between two steps, so each step must leave the same rows.
+func TestLayoutsExpireTheSameRows(t *testing.T) {
+	t.Parallel()
+	s := nextVersion(keyed())
+	s.TtlMs = 1000
+	plain, chunked := create(t, open(t, t.TempDir()), definition(keyed())), create(t, open(t, t.TempDir()), definition(s))
+	must(t, plain.SetTable(t.Context(), &metasrvpb.Table{Schema: s}))
+	var rows [][]any
+	for i := range 4500 {
+		rows = append(rows, []any{fmt.Sprint(9999 - i), int64(i / 1500), 0.5})
+	}
+	next, byHost := rowsOf(t, s, rows...), &tsdbpb.QueryRequest{Columns: []string{"host"}, Order: []*tsdbpb.Order{{Column: "host"}}}
+	for must(t, plain.BindColumns(nil, next)); next != nil; {
+		appendUnlogged(t, plain, next)
+		appendUnlogged(t, chunked, next)
+		if fmt.Sprint(query(t, plain, byHost)) != fmt.Sprint(query(t, chunked, byHost)) {
+			t.Fatalf("the replicas differ after a step that leaves %d rows", plain.State().Rows)
+		}
+		var err error
+		next, err = plain.NextExpiry(t.Context(), time.Unix(2, 0))
+		must(t, err)
+	}
+}
+
 // A leader with two segments must leave no backlog for one transaction of a chunked follower.
 func TestLayoutsExpireInEqualSteps(t *testing.T) {
 	t.Parallel()

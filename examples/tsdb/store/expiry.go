@@ -53,11 +53,13 @@ func (r *Replica) NextExpiry(ctx context.Context, now time.Time) (rows *tsdbpb.R
 		if err != nil {
 			return err
 		}
-		var last sql.NullInt64
+		var first, last sql.NullInt64
 		var count uint32
-		err = f.reader.QueryRowContext(ctx, fmt.Sprintf("SELECT max(t), count(*) FROM (SELECT %s AS t FROM %s WHERE t < ? ORDER BY t LIMIT ?)",
-			t.timeColumn(), t.source()), cutoff, limit+1).Scan(&last, &count)
+		err = f.reader.QueryRowContext(ctx, fmt.Sprintf("SELECT min(t), max(t), count(*) FROM (SELECT %s AS t FROM %s WHERE t < ? ORDER BY t LIMIT ?)",
+			t.timeColumn(), t.source()), cutoff, limit+1).Scan(&first, &last, &count)
 		switch {
+		case count > limit && first != last: // ends between two times, so all layouts delete the same rows
+			rows = &tsdbpb.RowBatch{ExpireBefore: &last.Int64}
 		case count > limit:
 			rows = &tsdbpb.RowBatch{ExpireBefore: proto.Int64(last.Int64 + 1), ExpireLimit: limit}
 		case count > 0: // the last step also deletes the rows that earlier steps left in other replicas

@@ -25,7 +25,7 @@ func (r *Replica) ExpireLocally(ctx context.Context, now time.Time) (deleted boo
 			condition = fmt.Sprintf("rowid NOT IN (SELECT rowid FROM data ORDER BY rowid DESC LIMIT %d)", n)
 		}
 		cutoff, expires := t.cutoff(now)
-		if step.ExpireBefore = &cutoff; !expires {
+		if step.ExpireBefore = new(min(cutoff, step.GetExpireBefore())); !expires {
 			return nil
 		}
 		n, err := r.deleteExpired(ctx, tx, step, condition, 0)
