@@ -70,6 +70,12 @@ func TestRefusedLineDoesNotCostLaterLines(t *testing.T) {
 	}
 }
 
+func TestNamesWithIrregularCaseShareAColumn(t *testing.T) {
+	s := start(t, 1)
+	s.writeLines("m,τοπος=a İl=1 1", "m,ΤΟΠΟΣ=b il=2 2")
+	s.expect("SELECT τοπος, İl FROM m ORDER BY ts", "a|1\nb|2")
+}
+
 // Without the option, the region leader would let later points overwrite the row.
 func TestPointIsRefusedIfItsOptionCannotBeSet(t *testing.T) {
 	s := start(t, 1)

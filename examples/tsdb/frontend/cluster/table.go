@@ -22,13 +22,19 @@ type Table struct {
 // Column returns the column with the given name, ignoring letter case, and its index in the schema.
 // It returns nil and -1 if there is none.
 func (t *Table) Column(name string) (*metasrvpb.Column, int) {
-	i := slices.IndexFunc(t.Schema.GetColumns(), func(c *metasrvpb.Column) bool {
-		return strings.EqualFold(c.GetName(), name)
-	})
+	columns := t.Schema.GetColumns()
+	i := slices.IndexFunc(columns, func(c *metasrvpb.Column) bool { return c.GetName() == name })
+	// The SQL engine compares names both in lower case and folded. These differ for İ, ς and µ.
+	if lower := strings.ToLower(name); i < 0 {
+		i = slices.IndexFunc(columns, func(c *metasrvpb.Column) bool { return strings.ToLower(c.GetName()) == lower })
+	}
+	if i < 0 {
+		i = slices.IndexFunc(columns, func(c *metasrvpb.Column) bool { return strings.EqualFold(c.GetName(), name) })
+	}
 	if i < 0 {
 		return nil, -1
 	}
-	return t.Schema.GetColumns()[i], i
+	return columns[i], i
 }
 
 // NewTable describes a table to create.

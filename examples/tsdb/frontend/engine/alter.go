@@ -122,7 +122,8 @@ func (a *alteration) indexOf(name string) int {
 	if i := slices.Index(a.columns, name); i >= 0 {
 		return i
 	}
-	return slices.IndexFunc(a.columns, func(c string) bool { return strings.EqualFold(c, name) })
+	lower := strings.ToLower(name) // see cluster.Table.Column
+	return slices.IndexFunc(a.columns, func(c string) bool { return strings.EqualFold(c, name) || strings.ToLower(c) == lower })
 }
 
 func (a *alteration) addColumn(n *plan.AddColumn) error {

@@ -24,11 +24,14 @@ func foldCase(name string) string {
 	}, name)
 }
 
+// columnKey returns the same text for all names that cluster.Table.Column takes as equal.
+func columnKey(name string) string { return foldCase(strings.ToLower(name)) }
+
 // columnCollector collects the columns that a table lacks.
 type columnCollector struct {
-	// existing is empty for a new table, which begins with one column for the time.
-	existing []*metasrvpb.Column
-	// added has the first value of each name, by the name in lower case.
+	// existing counts the table's columns. It is 0 for a new table, which gets one for the time.
+	existing int
+	// added has the first value of each name, by columnKey.
 	added map[string]Value
 	types typeCache
 }
@@ -41,9 +44,9 @@ func (c *columnCollector) add(ctx context.Context, values []Value) error {
 		if _, err := convertValue(ctx, v, column, c.types.of(column)); err != nil {
 			return fmt.Errorf("%q: %w", v.Name, err)
 		}
-		switch first, known := c.added[strings.ToLower(v.Name)]; {
+		switch first, known := c.added[columnKey(v.Name)]; {
 		case !known:
-			if err := metasrv.ValidateColumnName("column", v.Name); err != nil {
+			if err := metasrv.ValidateColumnName(fmt.Sprintf("name %.40q", v.Name), v.Name); err != nil {
 				return err
 			}
 			fresh = append(fresh, v)
@@ -53,17 +56,11 @@ func (c *columnCollector) add(ctx context.Context, values []Value) error {
 			return fmt.Errorf("field %q is %s here and %s before", v.Name, v.kind(), first.kind())
 		}
 	}
-	if max(1, len(c.existing))+len(c.added)+len(fresh) > cluster.MaxColumns {
+	if max(1, c.existing)+len(c.added)+len(fresh) > cluster.MaxColumns {
 		return fmt.Errorf("the table would have more than %d columns", cluster.MaxColumns)
 	}
 	for _, v := range fresh {
-		lower := strings.ToLower(v.Name) // SQL also takes İ for i, which strings.EqualFold doesn't
-		if slices.ContainsFunc(c.existing, func(c *metasrvpb.Column) bool { return strings.ToLower(c.GetName()) == lower }) {
-			return fmt.Errorf("%q differs from a column only in letter case", v.Name)
-		}
-	}
-	for _, v := range fresh {
-		c.added[strings.ToLower(v.Name)] = v
+		c.added[columnKey(v.Name)] = v
 	}
 	return nil
 }

@@ -43,7 +43,7 @@ func (t *target) beginPass(replace bool) {
 	if t.table == nil {
 		return
 	}
-	t.missing.existing = t.table.Schema.GetColumns()
+	t.missing.existing = len(t.table.Schema.GetColumns())
 	t.builder, t.tableErr = newRowBuilder(t.table)
 	if t.tableErr == nil && !replace {
 		t.guard = newCollisionGuard(t.builder, t.optionErr)

@@ -1,6 +1,8 @@
 package planfix
 
 import (
+	"slices"
+
 	"github.com/dolthub/go-mysql-server/sql"
 	"github.com/dolthub/go-mysql-server/sql/expression"
 	"github.com/dolthub/go-mysql-server/sql/plan"
@@ -17,16 +19,29 @@ func (s storing) Build(ctx *sql.Context, n sql.Node, outer sql.Row) (sql.RowIter
 	if insert, ok := n.(*plan.InsertInto); ok {
 		// The engine has added a projection that puts the values into the order of the table.
 		source, err := forStorage(insert.Source.Children()[0], insert)
-		if err == nil {
-			source, err = insert.Source.WithChildren(source)
-		}
 		if err != nil {
 			return nil, err
 		}
-		return s.NodeExecBuilder.Build(ctx, insert.WithSource(source), outer)
+		return s.NodeExecBuilder.Build(ctx, insert.WithSource(plan.NewProject(tableOrder(insert), source)), outer)
 	}
 	iter, err := s.NodeExecBuilder.Build(ctx, n, outer)
 	return &resultIter{RowIter: iter}, err
+}
+
+// tableOrder corrects the projection of an INSERT. For it, the engine matches names by other rules
+// of letter case than elsewhere, and would lose the values for a column such as İl.
+func tableOrder(insert *plan.InsertInto) []sql.Expression {
+	schema, items := insert.Destination.Schema(), slices.Clone(insert.Source.(*plan.Project).Projections)
+	for i, c := range schema {
+		if is[*expression.GetField](items[i]) {
+			items[i] = c.Default
+		}
+	}
+	for position, name := range insert.ColumnNames {
+		i := schema.IndexOfColName(name)
+		items[i] = expression.NewGetField(position, schema[i].Type, schema[i].Name, schema[i].Nullable)
+	}
+	return items
 }
 
 func forStorage(source sql.Node, insert *plan.InsertInto) (_ sql.Node, err error) {
