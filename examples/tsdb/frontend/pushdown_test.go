@@ -131,6 +131,7 @@ func (s *pushdownSystem) testForms(t *testing.T) {
 		{"SELECT id, (SELECT id FROM m WHERE n = o.n ORDER BY ts, id LIMIT 1) FROM m o WHERE id < 20", "filter id < 20 | planned for each outer row"},
 		{"SELECT ts FROM m ORDER BY ts DESC LIMIT 1", "first 1 by bucket(ts, 1ms) desc"},
 		{"SELECT v * 2, id AS x FROM m ORDER BY x LIMIT 2, 3", "first 5 by id"},
+		{"SELECT id FROM m WHERE (host, n) IN (('a', 1), ('b', 2))", "filter host IN ('a', 'b') AND n IN (1, 2)"},
 		{"SELECT 1 FROM m LIMIT 7", "first 7"},
 		{"SELECT host, ts FROM (SELECT *, ROW_NUMBER()" + window + "r = 1", "first 1 by bucket(ts, 1ms) desc for each host"},
 		{"SELECT * FROM (SELECT *, RANK()" + window + "r <= 3 AND v > 0", "first 3 with ties by bucket(ts, 1ms) desc for each host"},

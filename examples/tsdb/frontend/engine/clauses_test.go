@@ -2,8 +2,12 @@ package engine
 
 import (
 	"database/sql"
+	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
+
+	"github.com/metasrv/metasrv/internal/seed"
 )
 
 func serveSeries(t *testing.T) *sql.DB {
@@ -61,6 +65,44 @@ func TestNamesThatAreNotASCII(t *testing.T) {
 	want := []string{"höhe", "höhe + 1", "MAX(m.höhe)", "MIN(`höhe`)", "1 >= ALL (SELECT höhe)"}
 	if got, err := rows.Columns(); err != nil || !slices.Equal(got, want) || !rows.Next() {
 		t.Errorf("got the columns %q and the errors %v and %v, want a row of %q", got, err, rows.Err(), want)
+	}
+}
+
+// Lower case and case folding disagree about these names: İ becomes i, and µ folds to μ.
+func TestNamesWithIrregularCase(t *testing.T) {
+	db := serve(t, newMemoryStore())
+	exec(t, db, "CREATE TABLE m (İl INT PRIMARY KEY, İsim TEXT, \u00b5s INT, \u03bcs INT)")
+	exec(t, db, "INSERT INTO m VALUES (1, 'a', 2, 3)")
+	exec(t, db, "INSERT INTO m (\u03bcs, İl) SELECT 4, 2")
+	checkResults(t, db, []queryCase{
+		{"SELECT * FROM m ORDER BY 1", "1|a|2|3\n2|NULL|NULL|4"},
+		{"SELECT İsim, il + 1 FROM m WHERE İL = 1", "a|2"},
+		{"SELECT a.İsim, SUM(b.İl) FROM m a JOIN (SELECT * FROM m) b ON a.İl = b.İl WHERE a.İl IN (SELECT MIN(İl) FROM m) GROUP BY a.İsim", "a|1"},
+	})
+}
+
+// A list of rows is hashed. It must give the answer of its comparisons, which are not.
+func TestListOfRowsEqualsItsComparisons(t *testing.T) {
+	db, random := serveSeries(t), rand.New(rand.NewPCG(seed.Base(t), 0))
+	columns := [][]string{
+		{"id", "1", "2", "2.0", "'3'", "4", "NULL", "v"},
+		{"v", "7", "3", "3e0", "5", "NULL"},
+		{"host", "'a'", "'b'", "'A'", "''", "0", "NULL"},
+		{"ts", "'2026-01-01 08:00'", "'2026-01-02'", "20260101090000", "DATE '2026-01-02'", "NULL"},
+	}
+	for range 200 {
+		chosen := random.Perm(len(columns))[:2+random.IntN(2)]
+		rows := make([]string, 2+random.IntN(5))
+		for k := range rows {
+			var values []string
+			for _, i := range chosen {
+				values = append(values, columns[i][min(k, 1)*random.IntN(len(columns[i]))])
+			}
+			rows[k] = "(" + strings.Join(values, ", ") + ")"
+		}
+		left, list := rows[0], rows[1:]
+		want := query(t, db, "SELECT "+left+" = "+strings.Join(list, " OR "+left+" = ")+" FROM m ORDER BY id")
+		checkResults(t, db, []queryCase{{"SELECT " + left + " IN (" + strings.Join(list, ", ") + ") FROM m ORDER BY id", want}})
 	}
 }
 

@@ -188,39 +188,6 @@ func between(c *Call) Value {
 	return nil
 }
 
-// constantList has the keys of the constants of an IN list that are compared in one shape, and the
-// positions of the other arguments.
-type constantList struct {
-	shape  shape
-	keys   map[string]bool
-	others []int
-}
-
-func inList(c *Call) Value {
-	if c.list == nil {
-		c.list = &constantList{shape: c.comparedAs(0, 1), keys: map[string]bool{}}
-		for i := 1; i < len(c.args); i++ {
-			if s := c.comparedAs(0, i); s == c.list.shape && c.args[i].kind != kindTime && c.args[i].isConstant && c.get(i) != nil {
-				c.list.keys[string(s.appendKey(nil, c.operand(i, s)))] = true
-			} else {
-				c.list.others = append(c.list.others, i)
-			}
-		}
-	}
-	if s := c.list.shape; len(c.list.keys) > 0 && c.list.keys[string(s.appendKey(nil, c.operand(0, s)))] {
-		return true
-	}
-	var result Value = false
-	for _, i := range c.list.others {
-		if order, known := c.compare(0, i); !known {
-			result = nil
-		} else if order == 0 {
-			return true
-		}
-	}
-	return result
-}
-
 // isTrue reports whether argument i is neither 0 nor NULL.
 func (c *Call) isTrue(i int) bool {
 	if n, ok := c.get(i).(int64); ok {

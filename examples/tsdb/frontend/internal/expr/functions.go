@@ -44,7 +44,7 @@ var functions = byName(map[string]definition{
 	">=":         comparison(0, 1),
 	"<=>":        {"__", anInt, func(c *Call) Value { return c.get(0) == nil && c.get(1) == nil || c.equals(0, 1) }},
 	"between":    {"___", anInt, between},
-	"in":         {"v_*", anInt, inList},
+	"in":         {"v_*", anInt, func(c *Call) Value { return c.inList(1) }},
 	"isnull":     {"_", anInt, func(c *Call) Value { return c.get(0) == nil }},
 	"is true":    {"_", anInt, func(c *Call) Value { return c.isTrue(0) }},
 	"is false":   {"_", anInt, func(c *Call) Value { return c.get(0) != nil && !c.isTrue(0) }},

@@ -23,7 +23,7 @@ const bytesPerNode = 128
 func (c *Call) workBytes(i int) int64 {
 	size := budget.Size(c.args[i].raw)
 	switch text, _ := c.args[i].raw.(string); {
-	case c.name == "in":
+	case c.name == "in" || strings.HasPrefix(c.name, inRowsName):
 		return 2 * size
 	case len(text) < 1<<10:
 	case i > 0 && (strings.Contains(c.name, "json") || strings.HasPrefix(c.name, "regexp")):

@@ -1,6 +1,7 @@
 package syntax
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -107,18 +108,44 @@ func (t translator) in(left, right ast.Expr) ast.Expr {
 	if !isRow && !slices.ContainsFunc(list, is[ast.ValTuple]) && (!is[*ast.Subquery](left) || !is[*ast.Subquery](list[0])) {
 		return t.call("in", append(ast.Exprs{left}, list...)...)
 	}
-	alternatives, firsts := ast.Exprs{}, ast.ValTuple{}
+	isFlatRow := func(e ast.Expr) bool {
+		row, ok := e.(ast.ValTuple)
+		return ok && len(row) == len(columns) && !slices.ContainsFunc(row, mayHaveColumns)
+	}
+	if isFlatRow(columns) && len(columns) <= maxRowColumns && !slices.ContainsFunc(list, func(e ast.Expr) bool { return !isFlatRow(e) }) {
+		return t.inRows(columns, list)
+	}
+	var alternatives ast.Exprs
 	for _, e := range list {
 		alternatives = append(alternatives, &ast.ComparisonExpr{Left: left, Operator: "=", Right: e})
-		if row, ok := e.(ast.ValTuple); ok && isRow {
-			firsts = append(firsts, row[0])
+	}
+	return t.anyOf(alternatives)
+}
+
+// mayHaveColumns reports whether e is a row or a subquery.
+func mayHaveColumns(e ast.Expr) bool {
+	e = withoutParentheses(e)
+	return is[ast.ValTuple](e) || is[*ast.Subquery](e)
+}
+
+// inRows translates "columns IN rows". It adds a list for each column, which datanodes can apply.
+func (t translator) inRows(columns, rows ast.ValTuple) ast.Expr {
+	args, lists := slices.Clone(columns), make([]ast.ValTuple, len(columns))
+	for _, row := range rows {
+		for i, e := range row.(ast.ValTuple) {
+			args, lists[i] = append(args, e), append(lists[i], e)
 		}
 	}
-	if len(firsts) < len(list) {
-		return t.anyOf(alternatives)
+	all := inject(fmt.Sprint("in rows", len(columns)), func(args ...sql.Expression) (sql.Expression, error) {
+		return expr.NewInRows(len(columns), args...)
+	}, t.exprs(args...)...)
+	all = wrap("condition", all, expr.AsCondition)
+	for i, column := range slices.Backward(columns) {
+		if is[*ast.ColName](column) {
+			all = &ast.AndExpr{Left: t.in(column, lists[i]), Right: all}
+		}
 	}
-	// A list for the first column rules out most rows, also on the datanodes.
-	return &ast.AndExpr{Left: t.in(columns[0], firsts), Right: t.anyOf(alternatives)}
+	return all
 }
 
 // maxRowColumns bounds the depth of a comparison of rows. A table of MySQL has no more columns.
