@@ -162,11 +162,11 @@ func checkAndRewriteStatement(stmt ast.Statement) error {
 	return nil
 }
 
-// rewriteSystemTimeZone rewrites SET time_zone = 'SYSTEM' to UTC, because this database uses UTC
-// regardless of the host's time zone.
+// rewriteSystemTimeZone rewrites SET time_zone = 'SYSTEM' or 'Etc/UTC' to UTC. This database uses
+// UTC regardless of the host's time zone.
 func rewriteSystemTimeZone(v *ast.SetVarExpr) {
 	value, ok := v.Expr.(*ast.SQLVal)
-	if ok && v.Name.Name.EqualString("time_zone") && strings.EqualFold(string(value.Val), "SYSTEM") {
+	if ok && v.Name.Name.EqualString("time_zone") && (strings.EqualFold(string(value.Val), "SYSTEM") || strings.EqualFold(string(value.Val), "Etc/UTC")) {
 		v.Expr = ast.NewStrVal([]byte("+00:00"))
 	}
 }

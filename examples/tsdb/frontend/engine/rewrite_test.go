@@ -94,7 +94,7 @@ func TestSessionsWithoutTransactions(t *testing.T) {
 	db := serve(t, newMemoryStore())
 	db.SetMaxOpenConns(1)
 	for _, statement := range []string{
-		"ROLLBACK", "COMMIT", "SET AUTOCOMMIT = 0", "SET @@session.autocommit = OFF", "SET time_zone='SYSTEM'",
+		"ROLLBACK", "COMMIT", "SET AUTOCOMMIT = 0", "SET @@session.autocommit = OFF", "SET time_zone='SYSTEM'", "SET time_zone='Etc/UTC'",
 		"CREATE TABLE m (id INT PRIMARY KEY)", "INSERT INTO m VALUES (1)", "COMMIT", "ROLLBACK",
 	} {
 		exec(t, db, statement)
