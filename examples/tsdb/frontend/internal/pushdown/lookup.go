@@ -21,6 +21,7 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/budget"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/planfix"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 const (
@@ -204,20 +205,24 @@ func (s scan) forAllOuterRows(ctx *sql.Context) (all *scan, after int) {
 	}
 	isComputed := func(e sql.Expression) bool { return len(e.Children()) > 0 }
 	isExpected := planfix.OuterRows(ctx) != nil && !slices.ContainsFunc(s.lookup.sources, isComputed)
-	if s.reduction = &q; isExpected && takesSeeks(q, s.source.Definition().Schema.GetPrimaryKey()) {
+	if s.reduction = &q; isExpected && takesSeeks(q, s.source.Definition().Schema) {
 		return &s, 0
 	}
 	return &s, maxLookups
 }
 
 // takesSeeks reports whether q needs only the rows at one end of each series.
-func takesSeeks(q query.Query, key []string) bool {
-	last := len(key) - 1
-	return last >= 0 && (len(q.OrderBy) == 0 || q.OrderBy[0].Column == key[last]) &&
-		!slices.ContainsFunc(q.GroupBy, func(t query.Term) bool { return !slices.Contains(key[:last], t.Column) }) &&
-		!slices.ContainsFunc(q.Aggregates, func(a query.Aggregate) bool {
-			return a.Column != key[last] || a.Func != query.Min && a.Func != query.Max
-		})
+func takesSeeks(q query.Query, s *metasrvpb.TableSchema) bool {
+	key, at := s.GetPrimaryKey(), s.GetTimeIndex() // added tags follow the time in the key
+	if len(key) == 0 {
+		return false
+	}
+	if !slices.Contains(key, at) {
+		at = key[len(key)-1]
+	}
+	return (len(q.OrderBy) == 0 || q.OrderBy[0].Column == at) &&
+		!slices.ContainsFunc(q.GroupBy, func(t query.Term) bool { return t.Column == at || !slices.Contains(key, t.Column) }) &&
+		!slices.ContainsFunc(q.Aggregates, func(a query.Aggregate) bool { return a.Column != at || a.Func != query.Min && a.Func != query.Max })
 }
 
 func (x *index) load(ctx *sql.Context, all *scan) (err error) {
