@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -38,6 +39,18 @@ func (c *copyReceiver) Install(stream grpc.ClientStreamingServer[tsdbpb.InstallR
 	return err
 }
 
+// A follower that refuses each copy must not keep its leader busy with new ones.
+func TestFailedCopyIsRetriedAfterAPause(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		receiver := &copyReceiver{readsChunkedFiles: true, files: make(chan []byte, 1000)}
+		sendCopies(t, receiver)
+		time.Sleep(10 * time.Second)
+		if n := len(receiver.files); n < 2 || n > 6 {
+			t.Errorf("%d copies in 10 s", n)
+		}
+	})
+}
+
 func TestCopyHasAFormatThatTheFollowerReads(t *testing.T) {
 	t.Parallel()
 	for _, format := range []int{3, 4} {
@@ -45,20 +58,25 @@ func TestCopyHasAFormatThatTheFollowerReads(t *testing.T) {
 	}
 }
 
-func testCopyFormat(t *testing.T, want int) {
+// sendCopies starts the leader of a chunked region, and waits for its first copy to receiver.
+func sendCopies(t *testing.T, receiver *copyReceiver) {
 	m, s := startMetasrv(t), schema("host", "t")
 	s.Version, s.LastColumnId = 1, uint64(len(s.Columns))
 	for i, c := range s.Columns {
 		c.Id, c.OriginalName = uint64(i+1), c.Name
 	}
 	createAll(t, s, startAll(t, m, 1)...)
-	receiver, server := &copyReceiver{readsChunkedFiles: want == 4, files: make(chan []byte, 1)}, grpc.NewServer()
+	server := grpc.NewServer()
 	tsdbpb.RegisterDatanodeServer(server, receiver)
 	config := regionConfig(3, 5, 10, 11)
 	config.Replicas[1].Peer.Addr = serve(t, server)
 	m.tell(1, promote(config))
 	eventually(t, "the copy", func() bool { return len(receiver.files) > 0 })
+}
 
+func testCopyFormat(t *testing.T, want int) {
+	receiver := &copyReceiver{readsChunkedFiles: want == 4, files: make(chan []byte, 1)}
+	sendCopies(t, receiver)
 	path := filepath.Join(t.TempDir(), "copy.db")
 	db, err := sql.Open("sqlite", path)
 	if err := errors.Join(err, os.WriteFile(path, <-receiver.files, 0o600)); err != nil {

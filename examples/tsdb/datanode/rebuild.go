@@ -23,6 +23,8 @@ const (
 	maxConcurrentCopies = 2
 	// defaultCopyTimeout is how long a follower may take to accept one chunk of a replica copy.
 	defaultCopyTimeout = 2 * time.Minute
+	// copyRetryDelay is the pause after a failed copy.
+	copyRetryDelay = 2 * time.Second
 	// minCopyVerifyRate is the assumed minimum speed of a follower's integrity check of a received
 	// copy, in bytes per second. It determines the timeout of that check.
 	minCopyVerifyRate = 1 << 20
@@ -51,13 +53,21 @@ func (f *sender) rebuildFromSnapshot(ctx context.Context, cause error) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	r := f.region.replica
-	s.logger.Info("replica is rebuilt from a copy", "region_id", r.Region(), "replica_id", f.Route.GetReplicaId(), "target_node_id", peer.GetId(), "reason", cause)
-	if err := f.readSnapshot(ctx, func(file io.Reader) error { return f.sendSnapshotFile(ctx, peer, file) }); err != nil {
-		return fmt.Errorf("copy: %w", err)
+	log := s.logger.With("region_id", f.region.replica.Region(), "replica_id", f.Route.GetReplicaId(), "target_node_id", peer.GetId())
+	err := f.readSnapshot(ctx, func(file io.Reader) error {
+		log.Info("replica is rebuilt from a copy", "reason", cause)
+		return f.sendSnapshotFile(ctx, peer, file)
+	})
+	if err == nil {
+		log.Info("replica was rebuilt")
+		f.copyErr = nil
+		return nil
 	}
-	s.logger.Info("replica was rebuilt", "region_id", r.Region(), "replica_id", f.Route.GetReplicaId(), "target_node_id", peer.GetId())
-	return nil
+	if f.copyErr == nil && ctx.Err() == nil {
+		log.Warn("the copy of a replica has failed, and is retried", "error", err)
+	}
+	f.copyErr, f.retryCopyAt = fmt.Errorf("copy: %w", err), time.Now().Add(copyRetryDelay)
+	return f.copyErr
 }
 
 // readSnapshot calls read with a copy of the replica, in a format that the follower knows.

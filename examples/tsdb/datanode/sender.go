@@ -43,6 +43,9 @@ type sender struct {
 	sizer batchSizer
 	// readsSparseRows is from the follower's last response.
 	readsSparseRows bool
+	// copyErr is the error of the last full copy. No copy starts before retryCopyAt.
+	copyErr     error
+	retryCopyAt time.Time
 }
 
 // catchUp compares the logs, sends missing writes, or sends a full copy of the replica.
@@ -50,6 +53,9 @@ func (f *sender) catchUp(ctx context.Context, p kit.Progress) (*kit.Ack, error) 
 	f.Progress = p
 	if f.retainFrom.Load() > 0 && p.Known && p.Match.Seq >= p.Committed {
 		f.retainLog(0)
+	}
+	if !p.Required && time.Now().Before(f.retryCopyAt) {
+		return nil, f.copyErr
 	}
 	ack, err := f.sendMissing(ctx)
 	if isDiverged(err) || errors.Is(err, errTooFarBehind) {

@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 
+	"github.com/dustin/go-humanize"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv/examples/tsdb/batch"
@@ -25,7 +27,7 @@ func (r *Replica) IsChunked() bool {
 func (r *Replica) ReadUnchunkedSnapshot(ctx context.Context, read func(io.Reader) error) error {
 	path, err := r.unchunkedSnapshot(ctx)
 	if err != nil {
-		return fmt.Errorf("convert region %s for a datanode that is not upgraded: %w", r.region, err)
+		return fmt.Errorf("convert region %s for a datanode that is not upgraded: %w; upgrade that datanode, or free disk space here", r.region, err)
 	}
 	defer func() { _ = os.Remove(path) }() // the next start deletes leftover files
 	return readFile(path, read)
@@ -33,10 +35,12 @@ func (r *Replica) ReadUnchunkedSnapshot(ctx context.Context, read func(io.Reader
 
 // unchunkedSnapshot is like Snapshot for a chunked replica, and converts the copy to format 3.
 func (r *Replica) unchunkedSnapshot(ctx context.Context) (path string, err error) {
-	const keyAndIndexBytes = 256
-	rowBytes := uint64(keyAndIndexBytes + len(r.table.Load().names))
-	if err := r.store.folder.CheckRoomForCopy(2*r.Size() + r.State().Rows*rowBytes); err != nil {
+	needed, err := r.conversionBytes(ctx)
+	if err != nil {
 		return "", err
+	}
+	if err := r.store.folder.CheckRoomForCopy(needed); err != nil {
+		return "", fmt.Errorf("the copy takes about %s: %w", humanize.IBytes(needed), err)
 	}
 	if path, err = r.Snapshot(ctx); err != nil {
 		return "", err
@@ -45,6 +49,17 @@ func (r *Replica) unchunkedSnapshot(ctx context.Context) (path string, err error
 		return "", errors.Join(err, os.Remove(path))
 	}
 	return path, nil
+}
+
+// conversionBytes estimates the disk space for unchunkedSnapshot from the latest chunks. The copy
+// has both layouts for a while. In the new one, the table and its time index have each row's key.
+func (r *Replica) conversionBytes(ctx context.Context) (uint64, error) {
+	const sampledChunks = 1000
+	t, chunkBytes := r.table.Load(), 0.0
+	statement := fmt.Sprintf("SELECT coalesce(avg(2 * (%s) + length(shared_strings)), 0) FROM (SELECT * FROM chunks ORDER BY id DESC LIMIT %d)",
+		joinColumns(t.chunkKey(), "octet_length(%[1]s)", " + "), sampledChunks)
+	err := r.withFile(func(f *sqliteFile) error { return f.reader.QueryRowContext(ctx, statement).Scan(&chunkBytes) })
+	return 2*r.Size() + r.State().Rows*(uint64(chunkBytes)+uint64(len(t.names))), err
 }
 
 func unchunkFile(ctx context.Context, path string) (err error) {
@@ -97,14 +112,41 @@ func unchunk(ctx context.Context, tx *sql.Tx) error {
 	if err := to.save(ctx, tx); err != nil {
 		return err
 	}
-	values := make([]string, len(from.names))
-	for i := range values {
-		values[i] = from.valueSQL(i)
+	if err := from.unchunkRows(ctx, tx, "data", "chunks INDEXED BY chunks_key CROSS JOIN old_data ON chunk = id"); err != nil {
+		return err
 	}
-	return execAll(ctx, tx,
-		"INSERT INTO data SELECT "+commaList(values)+" FROM chunks INDEXED BY chunks_key CROSS JOIN old_data ON chunk = id",
-		"INSERT INTO undo SELECT seq, "+commaList(values)+" FROM old_undo CROSS JOIN chunks ON id = chunk",
-		"DROP TABLE old_data", "DROP TABLE old_undo", "DROP TABLE chunks", "DROP TABLE emptied_chunks")
+	if err := from.unchunkRows(ctx, tx, "undo", "old_undo CROSS JOIN chunks ON id = chunk", "seq"); err != nil {
+		return err
+	}
+	return execAll(ctx, tx, "DROP TABLE old_data", "DROP TABLE old_undo", "DROP TABLE chunks", "DROP TABLE emptied_chunks")
+}
+
+// unchunkRows inserts the rows of the join source into the SQLite table target, which has the given
+// leading columns before those of the schema. SQL would unpack each row once for each column.
+func (t *table) unchunkRows(ctx context.Context, tx *sql.Tx, target, source string, leading ...string) error {
+	all, err := t.projectAll()
+	if err != nil {
+		return err
+	}
+	insert, err := tx.PrepareContext(ctx, "INSERT INTO "+target+" VALUES (?"+strings.Repeat(", ?", len(leading)+len(all.columns)-1)+")")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = insert.Close() }() // only the commit's error matters
+	var args []any
+	return forEachRow(ctx, tx, "SELECT "+commaList(append(leading, all.selected...))+" FROM "+source, nil, func(stored []any) error {
+		row, err := all.decode(stored[len(leading):])
+		if err != nil {
+			return err
+		}
+		args = append(args[:0], stored[:len(leading)]...)
+		for _, v := range row {
+			args = append(args, toSQL(v))
+		}
+		// With a context that can end, the driver starts a goroutine for each statement.
+		_, err = insert.ExecContext(context.WithoutCancel(ctx), args...)
+		return err
+	})
 }
 
 // makeLogDense rewrites the latest log records without sparse columns, and deletes the committed

@@ -1,8 +1,10 @@
 package store_test
 
 import (
+	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -19,6 +21,23 @@ func TestCreateOnASmallDisk(t *testing.T) {
 		disk := fulldisk.Mount(t, 2)
 		for free := 8 << 10; free <= 400<<10; free += 8 << 10 {
 			createWithSpace(t, disk, free)
+		}
+	})
+}
+
+// A conversion for release 04c172bf needs space in proportion to the replica, or names a remedy.
+func TestConvertOnASmallDisk(t *testing.T) {
+	suite.E2E(t)
+	fulldisk.RunWithMounts(t, func(t *testing.T) {
+		disk := fulldisk.Mount(t, 32)
+		r := create(t, open(t, filepath.Join(disk, "node")), definition(firstVersion(keyed())))
+		scrape(t, r, 100, 0, 500)
+		flushedSize(t, r)
+		convert := func() error { return r.ReadUnchunkedSnapshot(t.Context(), func(io.Reader) error { return nil }) }
+		must(t, convert())
+		must(t, os.WriteFile(filepath.Join(disk, "filler"), make([]byte, 24<<20), 0o600))
+		if err := convert(); err == nil || !strings.Contains(err.Error(), "upgrade that datanode") {
+			t.Errorf("on a nearly full disk: %v", err)
 		}
 	})
 }
