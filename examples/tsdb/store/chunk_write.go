@@ -23,7 +23,7 @@ const writesPerChunk = 20
 type chunk struct {
 	id, minTime, maxTime int64
 	sharedStrings        digest
-	// writes is an estimate.
+	// writes estimates how many writes have added rows to the chunk.
 	writes int
 }
 
@@ -47,38 +47,39 @@ type chunkWriter struct {
 	seen map[digest]bool
 }
 
-// packRows converts the columns of a batch to the columns of a chunked file.
-func (r *Replica) packRows(ctx context.Context, tx *sql.Tx, values map[string]*tsdbpb.ColumnValues, rows int) (segmentRows, error) {
+// packRows converts the values from divide to the columns of a chunked file.
+func (r *Replica) packRows(ctx context.Context, tx *sql.Tx, values map[string]*tsdbpb.ColumnValues, rows int) (map[string]*tsdbpb.ColumnValues, error) {
 	t, w := r.table.Load(), chunkWriter{replica: r, tx: tx, seen: make(map[digest]bool, rows)}
 	defer w.close()
+	ctx = context.WithoutCancel(ctx) // otherwise the driver starts a goroutine for each statement
 	strs, ids := t.pack(values, rows, stringsColumn), make([]int64, rows)
-	strs.Nulls, values[addedKeyColumn] = make([]byte, rows/8+1), t.pack(values, rows, addedKeyColumn)
-	out := segmentRows{segment: baseSegment, table: t, values: map[string]*tsdbpb.ColumnValues{
+	strs.Nulls = make([]byte, rows/8+1)
+	var key []*tsdbpb.ColumnValues
+	for _, name := range t.chunkKey() {
+		key = append(key, values[name])
+	}
+	series := make([]any, len(key))
+	for row, at := range values[t.timeColumn()].GetTimestamps() {
+		for k, c := range key {
+			series[k] = "" // in a key column that is newer than the batch
+			if c != nil {
+				series[k] = toSQL(batch.Value(c, row))
+			}
+		}
+		c, err := w.chunkOf(ctx, chunkRow{series, at, strs.ByteStrings[row]})
+		if err != nil {
+			return nil, err
+		}
+		if ids[row] = c.id; c.sharedStrings == digestOf(strs.ByteStrings[row]) {
+			strs.Nulls[row/8] |= 1 << (row % 8)
+		}
+	}
+	return map[string]*tsdbpb.ColumnValues{
 		chunkColumn:    {Type: metasrvpb.DataType_DATA_TYPE_INT64, Int64S: ids},
 		t.timeColumn(): values[t.timeColumn()],
 		stringsColumn:  strs,
 		fieldsColumn:   t.pack(values, rows, fieldsColumn),
-	}}
-	key := t.chunkKey()
-	series := make([]any, len(key))
-	for row, at := range values[t.timeColumn()].GetTimestamps() {
-		for k, name := range key {
-			series[k] = "" // in a key column that is newer than the batch
-			if c := values[name]; c != nil {
-				series[k] = toSQL(batch.Value(c, row))
-			}
-		}
-		// With a context that can end, the driver starts a goroutine for each statement.
-		c, err := w.chunkOf(context.WithoutCancel(ctx), chunkRow{series, at, strs.ByteStrings[row]})
-		if err != nil {
-			return out, err
-		}
-		if c.sharedStrings == digestOf(strs.ByteStrings[row]) {
-			strs.Nulls[row/8] |= 1 << (row % 8)
-		}
-		ids[row], out.rows = c.id, append(out.rows, row)
-	}
-	return out, nil
+	}, nil
 }
 
 // pack returns the values of the SQLite column blob.
@@ -145,8 +146,8 @@ func (w *chunkWriter) findOrCreate(ctx context.Context, row chunkRow) (chunk, er
 	return w.create(ctx, gap, row)
 }
 
-// split ends c before the row, and returns a new chunk for the rest of its time. It returns c if
-// that has a row of this time or later, because rows never change their chunk.
+// split ends c before the row, and returns a new chunk for the rest of its time. If c has a row of
+// this time or later, split returns c, because rows never change their chunk.
 func (w *chunkWriter) split(ctx context.Context, c chunk, row chunkRow) (chunk, error) {
 	if err := w.prepare(ctx); err != nil || row.time <= max(c.minTime, w.lastUndoTime) {
 		return c, err

@@ -215,7 +215,46 @@ func (l *layouts) compare() {
 	for _, r := range l.sources() {
 		l.expect(r, seek, reduced(plan, all))
 	}
+	l.compareExtremes(q.GroupBy, scan.Filters)
 	l.compareSorted(scan)
+}
+
+// compareExtremes compares MIN and MAX of the time with those of a scan, which a COUNT causes.
+func (l *layouts) compareExtremes(groupBy []clientquery.Term, filters []*tsdbpb.Filter) {
+	at := clientquery.Term{Column: "t"}
+	extremes := []clientquery.Aggregate{{Func: clientquery.Min, Term: at}, {Func: clientquery.Max, Term: at}}[l.random.IntN(2):]
+	run := func(r *store.Replica, aggregates ...clientquery.Aggregate) (groups []string) {
+		q := clientquery.Query{Columns: []string{"t"}, GroupBy: groupBy, Aggregates: aggregates}
+		for _, term := range groupBy {
+			q.Columns = append(q.Columns, term.Column)
+		}
+		plan, err := clientquery.NewPlan(l.schema, q)
+		l.must(err)
+		request := reduction.ToRequest(plan)
+		request.Filters = filters
+		l.must(r.Query(l.t.Context(), request, func(b *tsdbpb.RowBatch) error {
+			columns := slices.Clone(b.Columns[1:])
+			for i := range extremes {
+				columns = append(columns, b.Aggregates[i].Values)
+			}
+			for row := range int(b.RowCount) {
+				var group string
+				for _, c := range columns {
+					group += fmt.Sprintf("%#v,", batch.Value(c, row))
+				}
+				groups = append(groups, group)
+			}
+			return nil
+		}))
+		slices.Sort(groups)
+		return groups
+	}
+	want := run(l.replica(0), append(extremes, clientquery.Aggregate{Func: clientquery.Count})...)
+	for _, r := range l.sources() {
+		if got := run(r, extremes...); !slices.Equal(got, want) {
+			l.t.Fatalf("chunked: %t, %v by %v where %v:\n%s", r.IsChunked(), extremes, groupBy, filters, gocmp.Diff(want, got))
+		}
+	}
 }
 
 // compareSorted sorts the rows of q by the columns of the key, in any order.

@@ -172,7 +172,7 @@ func (k seek) endSQL(end seriesEnd) fragment {
 		order = []string{"max_time", "min_time", at}
 	}
 	rows := func(from, to string) fragment {
-		// The sign keeps SQLite from preferring a filter to the bounds.
+		// A unary plus keeps SQLite from preferring a filter to the bounds.
 		filters := k.where(func(i int) string {
 			if slices.Contains(k.key, t.names[i]) {
 				return "+series_" + t.names[i]

@@ -145,7 +145,8 @@ func (s *selection) scanSQL() fragment {
 }
 
 // noAddedKeySQL returns a condition for a table without added key columns. It lets SQLite search
-// the times in chunks_key, if filters list the rest of the key. Otherwise the sign avoids a sort.
+// the times in chunks_key, if filters list the rest of the key. Otherwise a unary plus avoids a
+// sort.
 func (s *selection) noAddedKeySQL() string {
 	if slices.ContainsFunc(s.table.chunkKey(), func(name string) bool { return name != addedKeyColumn && s.allowedValues(name) == nil }) {
 		return "+" + addedKeyColumn + " = x''"

@@ -91,14 +91,14 @@ type segmentRows struct {
 // eachSegment calls fn with the rows of a log record that belong into each segment.
 func (r *Replica) eachSegment(ctx context.Context, tx *sql.Tx, b *tsdbpb.RowBatch, fn func(segmentRows) error) error {
 	t := r.table.Load()
-	if !t.chunked {
-		return t.divide(b, fn)
-	}
-	rows, err := r.packRows(ctx, tx, t.valuesByName(b), int(b.GetRowCount()))
-	if err != nil {
-		return err
-	}
-	return fn(rows)
+	return t.divide(b, func(p segmentRows) (err error) {
+		if t.chunked {
+			if p.values, err = r.packRows(ctx, tx, p.values, len(p.rows)); err != nil {
+				return err
+			}
+		}
+		return fn(p)
+	})
 }
 
 // valuesByName returns the columns of a log record by their SQLite names, except for dropped ones.
@@ -112,10 +112,18 @@ func (t *table) valuesByName(b *tsdbpb.RowBatch) map[string]*tsdbpb.ColumnValues
 	return values
 }
 
-// divide is eachSegment for a file that is not chunked.
+// divide calls fn with the rows of a log record in each segment. Their values are not packed.
 func (t *table) divide(b *tsdbpb.RowBatch, fn func(segmentRows) error) error {
-	values := t.valuesByName(b)
-	keys := t.encodeAddedKeys(values, int(b.GetRowCount()))
+	values, rows := t.valuesByName(b), int(b.GetRowCount())
+	if t.chunked {
+		values[addedKeyColumn] = t.pack(values, rows, addedKeyColumn)
+		all := segmentRows{baseSegment, t, values, make([]int, rows)}
+		for row := range all.rows {
+			all.rows[row] = row
+		}
+		return fn(all)
+	}
+	keys := t.encodeAddedKeys(values, rows)
 	base, extended := segmentRows{baseSegment, t, values, nil}, segmentRows{extendedSegment, t, maps.Clone(values), nil}
 	extended.values[addedKeyColumn] = &tsdbpb.ColumnValues{Type: metasrvpb.DataType_DATA_TYPE_BYTES, ByteStrings: keys}
 	for row, key := range keys {
@@ -155,7 +163,7 @@ func (p segmentRows) insertColumns() []string {
 	return slices.Compact(all)
 }
 
-// exec runs the statement "before VALUES … after" over the given columns of the rows, in chunks.
+// exec runs the statement "before VALUES … after" over the given columns of the rows, in batches.
 // It returns the number of changed rows.
 func (p segmentRows) exec(ctx context.Context, tx *sql.Tx, before string, columns []string, after string) (changed int, err error) {
 	placeholders := ",(?" + strings.Repeat(",?", len(columns)-1) + ")"

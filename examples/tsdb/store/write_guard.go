@@ -23,9 +23,6 @@ func (t *table) findConflicts(ctx context.Context, tx *sql.Tx, w Write) (conflic
 		return nil, nil
 	}
 	err = t.divide(w.Rows, func(p segmentRows) error {
-		if t.chunked {
-			p.values[addedKeyColumn] = t.pack(p.values, int(w.Rows.GetRowCount()), addedKeyColumn)
-		}
 		return p.eachStored(ctx, tx, func(row int, stored []any) {
 			for i, c := range t.schema.GetColumns() {
 				next := partition.Null()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/sparse"
 )
 
 // enterOne takes a ticket for a write to one region.
@@ -58,7 +59,7 @@ func TestLargeWritesTakeTurns(t *testing.T) {
 		disk := make(chan struct{}, 1) // the region stores one request at a time
 		ended := make(chan int, writes*requests)
 		for i := range writes {
-			p := enterOne(t, &a, 1, requests*chunkBytes)
+			p := enterOne(t, &a, 1, requests*sparse.BatchBytes)
 			go func() {
 				defer p.release()
 				for range requests {
@@ -67,9 +68,9 @@ func TestLargeWritesTakeTurns(t *testing.T) {
 						return
 					}
 					disk <- struct{}{}
-					time.Sleep(chunkBytes * time.Second / perSecond)
+					time.Sleep(sparse.BatchBytes * time.Second / perSecond)
 					<-disk
-					p.endRequest(chunkBytes)
+					p.endRequest(sparse.BatchBytes)
 					ended <- i
 				}
 			}()
@@ -212,15 +213,15 @@ func TestOutageIsNotSlowness(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				const perSecond = 8 << 20
 				var a admissionController
-				p := enterOne(t, &a, 1, 100*chunkBytes)
+				p := enterOne(t, &a, 1, 100*sparse.BatchBytes)
 				send := func() {
 					if err := p.beginRequest(t.Context()); err != nil {
 						t.Fatal(err)
 					}
 				}
 				store := func() {
-					time.Sleep(chunkBytes * time.Second / perSecond)
-					p.endRequest(chunkBytes)
+					time.Sleep(sparse.BatchBytes * time.Second / perSecond)
+					p.endRequest(sparse.BatchBytes)
 				}
 				for range before {
 					send()

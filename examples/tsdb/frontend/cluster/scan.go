@@ -123,3 +123,11 @@ func toFilterProtos(conditions []Condition) []*tsdbpb.Filter {
 	}
 	return out
 }
+
+// fromBatchValue converts v from the value types of package batch to those of package column.
+func fromBatchValue(t metasrvpb.DataType, v any) any {
+	if ns, ok := v.(int64); ok && t == metasrvpb.DataType_DATA_TYPE_TIMESTAMP {
+		return column.Timestamp(ns)
+	}
+	return v
+}

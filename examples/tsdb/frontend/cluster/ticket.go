@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/sparse"
 )
 
 // requestOverheadBytes is the fixed overhead that admission control adds to the size of each
@@ -23,7 +25,7 @@ type admissionTicket struct {
 }
 
 func newTicket(q *regionQueue, rows int) *admissionTicket {
-	return &admissionTicket{queue: q, rowBytes: min(rows, maxTicketBytes), requestBytes: min(rows, chunkBytes) + requestOverheadBytes}
+	return &admissionTicket{queue: q, rowBytes: min(rows, maxTicketBytes), requestBytes: min(rows, sparse.BatchBytes) + requestOverheadBytes}
 }
 
 // release removes the ticket from its queue. The write must have no request in progress.

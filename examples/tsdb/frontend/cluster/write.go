@@ -15,10 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/metasrv/metasrv/client"
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-
 	"github.com/metasrv/metasrv/examples/tsdb/batch"
-	"github.com/metasrv/metasrv/examples/tsdb/frontend/column"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/sparse"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	"github.com/metasrv/metasrv/examples/tsdb/routing"
@@ -26,10 +23,8 @@ import (
 
 const (
 	// writeConcurrency is the maximum number of regions that one write contacts in parallel. It is
-	// high, so that a write waits for all regions of a failed node at once.
+	// high, so that a write waits for all regions of a failed node at once, within maxSendingBytes.
 	writeConcurrency = 512
-	// chunkBytes limits the size of one request to a datanode.
-	chunkBytes = sparse.BatchBytes
 	// failuresPerRouteRefresh is the number of transient write failures after which the route is
 	// refreshed, even though no datanode rejected it.
 	failuresPerRouteRefresh = 3
@@ -39,7 +34,7 @@ const (
 // error, some rows may be stored. If the table has a primary key, writing the rows again replaces
 // them.
 //
-// Rows are sent in chunks, and Config.Timeout applies to each chunk. So a large write may take
+// Rows are sent in batches, and Config.Timeout applies to each batch. So a large write may take
 // longer. If a region gets too many writes, Write returns OverloadedError and stores nothing.
 //
 // At the limit of a table, Write returns a client.ThrottledError and stores nothing. Once some rows
@@ -156,7 +151,7 @@ func (w *tableWrite) sizeForRegion(g *client.WriteGroup) regionWriteSize {
 	return regionWriteSize{g.Region.ID, w.rows.PayloadBytes() / w.rows.Len() * len(g.Rows)}
 }
 
-// writeRegion writes one region's rows in sequential chunks.
+// writeRegion writes one region's rows in sequential batches.
 func (w *tableWrite) writeRegion(ctx context.Context, g *client.WriteGroup, p *admissionTicket) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -164,7 +159,7 @@ func (w *tableWrite) writeRegion(ctx context.Context, g *client.WriteGroup, p *a
 	for indexes, rows := range w.rows.Batches(g.Rows) {
 		part := *g
 		part.Rows = indexes
-		if err := w.writeChunk(ctx, &part, p, rows, newWriteID()); err != nil {
+		if err := w.writeBatch(ctx, &part, p, rows, newWriteID()); err != nil {
 			return err
 		}
 		if part.Rows, w.unstored = w.unstored, nil; len(part.Rows) > 0 {
@@ -183,9 +178,9 @@ func newWriteID() []byte {
 	return id[:]
 }
 
-// writeChunk sends rows to their region in one request, and retries transient errors with the same
+// writeBatch sends rows to their region in one request, and retries transient errors with the same
 // write id. If the route changes, it reroutes the rows.
-func (w *tableWrite) writeChunk(ctx context.Context, g *client.WriteGroup, p *admissionTicket, rows *tsdbpb.RowBatch, id []byte) error {
+func (w *tableWrite) writeBatch(ctx context.Context, g *client.WriteGroup, p *admissionTicket, rows *tsdbpb.RowBatch, id []byte) error {
 	parent := ctx
 	ctx, cancel := context.WithTimeout(ctx, w.c.cfg.Timeout)
 	defer cancel()
@@ -321,12 +316,4 @@ func (w *tableWrite) send(ctx context.Context, g *client.WriteGroup, rows *tsdbp
 		}
 	}
 	return err
-}
-
-// fromBatchValue converts v from the value types of package batch to those of package column.
-func fromBatchValue(t metasrvpb.DataType, v any) any {
-	if ns, ok := v.(int64); ok && t == metasrvpb.DataType_DATA_TYPE_TIMESTAMP {
-		return column.Timestamp(ns)
-	}
-	return v
 }

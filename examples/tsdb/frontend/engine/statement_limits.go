@@ -19,7 +19,7 @@ const (
 	maxSafeDepth = 125_000
 	// maxStackBytes is the largest stack that Go can be set to allow.
 	maxStackBytes = 1 << 30
-	// minMemory leaves room beside the heap of an idle frontend.
+	// minMemory leaves headroom above the heap of an idle frontend.
 	minMemory = 32 << 20
 )
 

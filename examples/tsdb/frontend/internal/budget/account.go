@@ -71,7 +71,7 @@ func Reserve(ctx context.Context, bytes int64) error {
 }
 
 // Reserve precedes work that allocates bytes without a call of Use. It returns an error if they
-// don't fit. Other statements leave room for the largest reservation until Release.
+// don't fit. The largest reservation counts against other statements until Release.
 func (a *Account) Reserve(bytes int64) error {
 	if bytes < step {
 		return nil
@@ -82,7 +82,7 @@ func (a *Account) Reserve(bytes int64) error {
 	return a.check(bytes, true)
 }
 
-// Admit is Reserve for a statement that has not begun. Large statements take turns.
+// Admit is Reserve for a statement that has not begun. Large statements wait in a queue.
 func (a *Account) Admit(bytes int64) error {
 	a.Release()
 	if b := a.budget; bytes >= step && bytes > b.limit()/16 && bytes <= b.limit() {

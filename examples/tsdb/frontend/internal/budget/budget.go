@@ -59,7 +59,7 @@ func (b *Budget) WriteLimit() int64 { return b.limit() / 3 * 2 }
 // bytesPerConnection is an upper bound for the memory of an idle connection.
 const bytesPerConnection = 128 << 10
 
-// MaxConnections returns the number of SQL connections that leave room for statements.
+// MaxConnections returns the number of SQL connections that leave memory for statements.
 func (b *Budget) MaxConnections() int { return int(b.limit() / bytesPerConnection) }
 
 // limitGarbage lowers Go's memory limit. Without one, the heap doubles between two collections.
@@ -99,8 +99,8 @@ func (b *Budget) exhausted() error {
 // sliceEntryBytes is the size of a row in a slice of rows.
 const sliceEntryBytes = 24
 
-// heapBytes returns the size of all objects, including garbage, and of all stacks. It adds room for
-// slices of the statement's items to grow: a slice is copied at once, and leaves a gap behind.
+// heapBytes returns the size of all objects, including garbage, and of all stacks. It adds headroom
+// for slices of the statement's items to grow: a slice is copied at once, and leaves a gap behind.
 func (a *Account) heapBytes() int64 {
 	samples := []metrics.Sample{
 		{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"},
