@@ -1,8 +1,8 @@
 package store
 
 import (
-	"crypto/sha256"
 	"encoding/binary"
+	"hash/maphash"
 	"sync"
 	"sync/atomic"
 )
@@ -10,12 +10,14 @@ import (
 // maxCachedChunks limits each of the two maps of a chunkCache to about 40 MB.
 const maxCachedChunks = 400_000
 
-// digest is a collision-resistant hash. It keeps the entries of a chunkCache small.
-type digest [16]byte
+// digest is a hash of 128 bits, with seeds that are secret and differ in each process. It keeps the
+// entries of a chunkCache small. SHA-256 would take up to a tenth of the time of a write.
+type digest [2]uint64
+
+var digestSeeds = [...]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}
 
 func digestOf(data []byte) digest {
-	sum := sha256.Sum256(data)
-	return digest(sum[:])
+	return digest{maphash.Bytes(digestSeeds[0], data), maphash.Bytes(digestSeeds[1], data)}
 }
 
 // chunkCache has the chunk that each series was last written to, for all replicas of a store.

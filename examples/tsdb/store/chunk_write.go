@@ -19,6 +19,9 @@ import (
 // the pages of its chunks, and each new chunk rewrites a page of their index.
 const writesPerChunk = 20
 
+// These size the buffer for a blob: by the number of its columns, up to a limit.
+const typicalPackedBytes, maxPreallocatedBytes = 16, 128
+
 // chunk describes a row of the table "chunks". The chunks of a series never overlap.
 type chunk struct {
 	id, minTime, maxTime int64
@@ -91,11 +94,17 @@ func (t *table) pack(values map[string]*tsdbpb.ColumnValues, rows int, blob stri
 		}
 	}
 	slices.SortFunc(present, func(a, b int) int { return cmp.Compare(t.columnID(a), t.columnID(b)) })
-	blobs := make([][]byte, rows)
+	// Most blobs fit into their part of one buffer.
+	size := min(len(present)*typicalPackedBytes, maxPreallocatedBytes)
+	blobs, buffer := make([][]byte, rows), make([]byte, rows*size)
+	for row := range blobs {
+		blobs[row] = buffer[row*size:][:0:size]
+	}
 	for _, i := range present {
+		id := t.columnID(i)
 		for row, v := range batch.Values(values[t.names[i]]) {
 			if blob != addedKeyColumn || v != "" {
-				blobs[row] = packed(blobs[row]).with(t.columnID(i), toSQL(v))
+				blobs[row] = packed(blobs[row]).with(id, toSQL(v))
 			}
 		}
 	}

@@ -178,7 +178,11 @@ func (p segmentRows) exec(ctx context.Context, tx *sql.Tx, before string, column
 			defer func() { _ = prepared.Close() }() // only the commit's error matters
 			statement, preparedRows = prepared, len(rows)
 		}
-		n, err := rowsAffected(statement.ExecContext(ctx, p.args(columns, rows)...))
+		if err := ctx.Err(); err != nil {
+			return 0, err
+		}
+		// With a context that can end, the driver starts a goroutine for each statement.
+		n, err := rowsAffected(statement.ExecContext(context.WithoutCancel(ctx), p.args(columns, rows)...))
 		if err != nil {
 			return 0, err
 		}

@@ -12,8 +12,9 @@ import (
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 )
 
-// valuesPerInsert limits the bound parameters per INSERT. SQLite's own limit is 32,766.
-const valuesPerInsert = 1_000
+// valuesPerInsert limits the bound parameters per INSERT. Each write prepares its statement, and a
+// longer one takes more time to parse than it saves.
+const valuesPerInsert = 200
 
 // Write is a batch of rows with an ID that deduplicates retries. Rows come from BindColumns or
 // NextExpiry.
