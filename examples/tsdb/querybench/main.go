@@ -60,7 +60,9 @@ func benchmark(ctx context.Context, c config, s *servers, out *local.StepPrinter
 	}
 	out.PrintRaw(tableHeading)
 	results := map[query]result{}
-	for _, q := range []query{buckets(large), buckets(small), highest(large), latest(large), latest(small), lateral(large), lateral(small)} {
+	for _, q := range []query{
+		buckets(large), buckets(small), highest(large), latest(large), latest(small), lateral(large), lateral(small), lateralOverDistinct(large),
+	} {
 		r, err := s.measure(ctx, q)
 		if err != nil {
 			return fmt.Errorf("%s: %w", q.name, err)

@@ -83,8 +83,14 @@ func latest(t table) query {
 }
 
 // lateral returns the query "lastpoint" of TSBS. MariaDB lacks LATERAL.
-func lateral(t table) query {
-	statement := fmt.Sprintf("SELECT host, ts, busy FROM hosts h, "+
-		"LATERAL (SELECT ts, busy FROM %s WHERE host = h.host ORDER BY ts DESC LIMIT 1) l ORDER BY host", t.name)
-	return query{name: "latest row, with LATERAL", statement: statement, table: t, forMariaDB: latest(t).statement, needsPushdown: true}
+func lateral(t table) query { return lateralOver("hosts", "latest row, with LATERAL", t) }
+
+func lateralOverDistinct(t table) query {
+	return lateralOver("(SELECT DISTINCT host FROM "+t.name+")", "the same, over DISTINCT hosts", t)
+}
+
+func lateralOver(hosts, name string, t table) query {
+	statement := fmt.Sprintf("SELECT host, ts, busy FROM %s h, "+
+		"LATERAL (SELECT ts, busy FROM %s WHERE host = h.host ORDER BY ts DESC LIMIT 1) l ORDER BY host", hosts, t.name)
+	return query{name: name, statement: statement, table: t, forMariaDB: latest(t).statement, needsPushdown: true}
 }

@@ -28,11 +28,12 @@ func run(args []string, stdout, stderr io.Writer) int {
 	flags.IntVar(&w.scrapes, "scrapes", 40, "number of measured scrapes of each host")
 	flags.IntVar(&w.senders, "senders", 4, "number of concurrent senders")
 	flags.IntVar(&w.requestSamples, "samples", 2000, "number of samples in a request")
+	flags.IntVar(&w.regions, "regions", 1, "number of regions of the table")
 	if err := flags.Parse(args); err != nil {
 		return 2
 	}
 	err := bin.Check("metactl")
-	if min(w.hosts, w.scrapes, w.senders, w.requestSamples) < 1 {
+	if min(w.hosts, w.scrapes, w.senders, w.requestSamples, w.regions) < 1 {
 		err = errors.New("all numbers must be positive")
 	}
 	if err != nil {
@@ -59,7 +60,7 @@ func benchmark(ctx context.Context, bin local.Binaries, w workload, out io.Write
 		return err
 	}
 	defer c.Kill()
-	if err := c.StartAll(ctx); err != nil {
+	if err := c.StartAll(ctx, "--auto-partitions", fmt.Sprint(w.regions)); err != nil {
 		return err
 	}
 	return measure(ctx, c, w, out)

@@ -94,7 +94,7 @@ func checkStored(ctx context.Context, c *local.Cluster, samples int, out io.Writ
 	if rows != samples {
 		return fmt.Errorf("the table has %d rows for %d samples", rows, samples)
 	}
-	const size = "SELECT table_rows, data_length FROM information_schema.partitions WHERE table_name = 'prometheus'"
+	const size = "SELECT SUM(table_rows), SUM(data_length) FROM information_schema.partitions WHERE table_name = 'prometheus'"
 	reported := func() bool { return db.QueryRowContext(ctx, size).Scan(&rows, &bytes) == nil && rows >= samples }
 	if err := c.Wait(ctx, "a report of the table's size", reported); err != nil {
 		return err

@@ -19,7 +19,7 @@ import (
 )
 
 // workload imitates a Prometheus that scrapes node_exporter every 15 seconds.
-type workload struct{ hosts, scrapes, senders, requestSamples int }
+type workload struct{ hosts, scrapes, senders, requestSamples, regions int }
 
 // collectors describes the 1,536 series of a host. Each metric has the same number of series.
 var collectors = []struct {

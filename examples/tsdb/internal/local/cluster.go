@@ -174,8 +174,9 @@ func (c *Cluster) StartFrontend(f *Frontend, args ...string) (err error) {
 }
 
 // StartAll starts a cluster with one member, one frontend and no TLS, and waits until it serves.
-func (c *Cluster) StartAll(ctx context.Context) error {
-	err := errors.Join(c.StartMember(c.Members[0]), c.StartFrontend(c.Frontends[0]))
+// frontendArgs are added to the command line of the frontend.
+func (c *Cluster) StartAll(ctx context.Context, frontendArgs ...string) error {
+	err := errors.Join(c.StartMember(c.Members[0]), c.StartFrontend(c.Frontends[0], frontendArgs...))
 	for _, d := range c.Datanodes {
 		err = errors.Join(err, c.StartDatanode(d))
 	}
