@@ -16,7 +16,7 @@ import (
 // collisionGuard refuses a point that would overwrite another series, field or time of its write.
 type collisionGuard struct {
 	*rowBuilder
-	// rule is the table's rule, extended by what the accepted points need. options would record that
+	// rule is the table's rule, extended by what the accepted points need. options record that
 	// extension in the table, so that region leaders also check the later points of all frontends.
 	rule    collision.Rule
 	options []*metasrvpb.TableChange

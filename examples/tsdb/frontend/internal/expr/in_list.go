@@ -9,12 +9,12 @@ import (
 // inRowsName begins the name of a call from NewInRows.
 const inRowsName = "in rows of "
 
-// NewInRows returns "(a, b) IN ((c, d), …)" for rows of width values. args has a, b, c, d and so on.
+// NewInRows returns "(a, b) IN ((c, d), …)" for rows of width values. args has all the values.
 func NewInRows(width int, args ...sql.Expression) (sql.Expression, error) {
 	return newCall(fmt.Sprint(inRowsName, width), definition{"_*", anInt, func(c *Call) Value { return c.inList(width) }}, args...)
 }
 
-// constantList indexes an IN list. A row of the list is named by the position of its first argument.
+// constantList indexes an IN list. It names a row by the position of the row's first argument.
 type constantList struct {
 	// keys has the rows of constants that are not NULL, and are compared in shapes.
 	shapes []shape
