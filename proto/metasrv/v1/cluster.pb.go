@@ -217,6 +217,10 @@ const (
 	RegionStep_REGION_STEP_COMPARE_REPLICAS RegionStep = 9
 	// Fix the fault that the health status names for the datanode, which still sends heartbeats.
 	RegionStep_REGION_STEP_FIX_NODE RegionStep = 10
+	// Start any datanode that reaches the shared store of the region.
+	RegionStep_REGION_STEP_START_STORE_NODE RegionStep = 11
+	// Make the shared store reachable, or fix the error with which the region fails to open.
+	RegionStep_REGION_STEP_FIX_STORE RegionStep = 12
 )
 
 // Enum value maps for RegionStep.
@@ -233,6 +237,8 @@ var (
 		8:  "REGION_STEP_AWAIT_NODE",
 		9:  "REGION_STEP_COMPARE_REPLICAS",
 		10: "REGION_STEP_FIX_NODE",
+		11: "REGION_STEP_START_STORE_NODE",
+		12: "REGION_STEP_FIX_STORE",
 	}
 	RegionStep_value = map[string]int32{
 		"REGION_STEP_UNSPECIFIED":      0,
@@ -246,6 +252,8 @@ var (
 		"REGION_STEP_AWAIT_NODE":       8,
 		"REGION_STEP_COMPARE_REPLICAS": 9,
 		"REGION_STEP_FIX_NODE":         10,
+		"REGION_STEP_START_STORE_NODE": 11,
+		"REGION_STEP_FIX_STORE":        12,
 	}
 )
 
@@ -5379,7 +5387,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\tNodeDrain\x12\x1a\n" +
 	"\x16NODE_DRAIN_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13NODE_DRAIN_DRAINING\x10\x01\x12\x16\n" +
-	"\x12NODE_DRAIN_DRAINED\x10\x02*\xd3\x02\n" +
+	"\x12NODE_DRAIN_DRAINED\x10\x02*\x90\x03\n" +
 	"\n" +
 	"RegionStep\x12\x1b\n" +
 	"\x17REGION_STEP_UNSPECIFIED\x10\x00\x12\x1a\n" +
@@ -5393,7 +5401,9 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x16REGION_STEP_AWAIT_NODE\x10\b\x12 \n" +
 	"\x1cREGION_STEP_COMPARE_REPLICAS\x10\t\x12\x18\n" +
 	"\x14REGION_STEP_FIX_NODE\x10\n" +
-	"2\xea%\n" +
+	"\x12 \n" +
+	"\x1cREGION_STEP_START_STORE_NODE\x10\v\x12\x19\n" +
+	"\x15REGION_STEP_FIX_STORE\x10\f2\xea%\n" +
 	"\aCluster\x12_\n" +
 	"\x06Status\x12\x19.metasrv.v1.StatusRequest\x1a\x1a.metasrv.v1.StatusResponse\"\x1e\x92\x87$\x1a\b\x04\x10\x05\x18\x01 \x01(\x02J\x0eGET /v1/status\x12o\n" +
 	"\vListMembers\x12\x1e.metasrv.v1.ListMembersRequest\x1a\x1f.metasrv.v1.ListMembersResponse\"\x1f\x92\x87$\x1b\b\x03\x10\x05\x18\x01 \x01(\x02J\x0fGET /v1/members\x12e\n" +

@@ -94,9 +94,11 @@ type HealthReport struct {
 	// The process has recently waited for the processor, so its delays may come from load.
 	Overloaded bool `protobuf:"varint,6,opt,name=overloaded,proto3" json:"overloaded,omitempty"`
 	// The node is filling a learner. That loads its disk, but counts no capacity units.
-	Copying       bool `protobuf:"varint,7,opt,name=copying,proto3" json:"copying,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Copying bool `protobuf:"varint,7,opt,name=copying,proto3" json:"copying,omitempty"`
+	// Why the node can't write to its shared store, or read from it (human-readable).
+	SharedStoreError string `protobuf:"bytes,8,opt,name=shared_store_error,json=sharedStoreError,proto3" json:"shared_store_error,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *HealthReport) Reset() {
@@ -176,6 +178,13 @@ func (x *HealthReport) GetCopying() bool {
 		return x.Copying
 	}
 	return false
+}
+
+func (x *HealthReport) GetSharedStoreError() string {
+	if x != nil {
+		return x.SharedStoreError
+	}
+	return ""
 }
 
 // StorageFault describes storage calls that don't work.
@@ -462,7 +471,7 @@ var File_metasrv_v1_health_report_proto protoreflect.FileDescriptor
 const file_metasrv_v1_health_report_proto_rawDesc = "" +
 	"\n" +
 	"\x1emetasrv/v1/health_report.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\"\xa4\x02\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\"\xd2\x02\n" +
 	"\fHealthReport\x12?\n" +
 	"\x0estorage_faults\x18\x01 \x03(\v2\x18.metasrv.v1.StorageFaultR\rstorageFaults\x12 \n" +
 	"\fsync_time_us\x18\x02 \x01(\x04R\n" +
@@ -473,7 +482,8 @@ const file_metasrv_v1_health_report_proto_rawDesc = "" +
 	"\n" +
 	"overloaded\x18\x06 \x01(\bR\n" +
 	"overloaded\x12\x18\n" +
-	"\acopying\x18\a \x01(\bR\acopying\"\x81\x02\n" +
+	"\acopying\x18\a \x01(\bR\acopying\x12,\n" +
+	"\x12shared_store_error\x18\b \x01(\tR\x10sharedStoreError\"\x81\x02\n" +
 	"\fStorageFault\x121\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1d.metasrv.v1.StorageFault.KindR\x04kind\x12\x1b\n" +
 	"\tregion_id\x18\x02 \x01(\x04R\bregionId\x12\x1d\n" +

@@ -209,9 +209,11 @@ type HeartbeatRequest struct {
 	// A datanode that executes StartHash sets it in each request, even if it is empty.
 	Hashes *HashReport `protobuf:"bytes,46,opt,name=hashes,proto3" json:"hashes,omitempty"`
 	// A datanode that enforces the limits of tables sets it in each request, even if it is empty.
-	Demand        *DemandReport `protobuf:"bytes,47,opt,name=demand,proto3" json:"demand,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Demand *DemandReport `protobuf:"bytes,47,opt,name=demand,proto3" json:"demand,omitempty"`
+	// The outcomes of HeartbeatResponse.store_tasks.
+	StoreTaskResults []*StoreTaskResult `protobuf:"bytes,48,rep,name=store_task_results,json=storeTaskResults,proto3" json:"store_task_results,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *HeartbeatRequest) Reset() {
@@ -457,6 +459,13 @@ func (x *HeartbeatRequest) GetHashes() *HashReport {
 func (x *HeartbeatRequest) GetDemand() *DemandReport {
 	if x != nil {
 		return x.Demand
+	}
+	return nil
+}
+
+func (x *HeartbeatRequest) GetStoreTaskResults() []*StoreTaskResult {
+	if x != nil {
+		return x.StoreTaskResults
 	}
 	return nil
 }
@@ -1899,7 +1908,11 @@ type NodeInfo struct {
 	Abilities []Ability `protobuf:"varint,22,rep,packed,name=abilities,proto3,enum=metasrv.v1.Ability" json:"abilities,omitempty"`
 	// Set by a frontend with an id from AssignNodeId. metasrv forgets it after a minute of silence,
 	// and it may then register again. Recorded from cluster version 5 on.
-	Ephemeral     bool `protobuf:"varint,23,opt,name=ephemeral,proto3" json:"ephemeral,omitempty"`
+	Ephemeral bool `protobuf:"varint,23,opt,name=ephemeral,proto3" json:"ephemeral,omitempty"`
+	// Identifies the shared store that the datanode uses. Such a node gets only regions of tables in
+	// that store, and must set keeps_leases. 0: the node has its replicas on its own disk. Needs
+	// cluster version 5.
+	SharedStoreId uint64 `protobuf:"varint,24,opt,name=shared_store_id,json=sharedStoreId,proto3" json:"shared_store_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2009,6 +2022,13 @@ func (x *NodeInfo) GetEphemeral() bool {
 		return x.Ephemeral
 	}
 	return false
+}
+
+func (x *NodeInfo) GetSharedStoreId() uint64 {
+	if x != nil {
+		return x.SharedStoreId
+	}
+	return 0
 }
 
 // Capacity is what a node can serve. 0: unknown.
@@ -2212,7 +2232,9 @@ type HeartbeatResponse struct {
 	// Only for datanodes that send a HashReport.
 	StartHashes []*StartHash `protobuf:"bytes,42,rep,name=start_hashes,json=startHashes,proto3" json:"start_hashes,omitempty"`
 	// Only for datanodes that send a DemandReport. If it is absent, the node keeps its shares.
-	LimitShares   *LimitShares `protobuf:"bytes,43,opt,name=limit_shares,json=limitShares,proto3" json:"limit_shares,omitempty"`
+	LimitShares *LimitShares `protobuf:"bytes,43,opt,name=limit_shares,json=limitShares,proto3" json:"limit_shares,omitempty"`
+	// Only for datanodes with a shared store.
+	StoreTasks    []*StoreTask `protobuf:"bytes,44,rep,name=store_tasks,json=storeTasks,proto3" json:"store_tasks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2401,6 +2423,13 @@ func (x *HeartbeatResponse) GetLimitShares() *LimitShares {
 	return nil
 }
 
+func (x *HeartbeatResponse) GetStoreTasks() []*StoreTask {
+	if x != nil {
+		return x.StoreTasks
+	}
+	return nil
+}
+
 // Instruction tells a node to change a replica. It follows from the replicated state, and is
 // repeated until the node's reports show its effect. Executing it twice does no harm. A node
 // refuses an instruction that names another replica id, or a lower leader_epoch and conf_version
@@ -2419,6 +2448,7 @@ type Instruction struct {
 	//	*Instruction_AddLearner
 	//	*Instruction_InvalidateCaches
 	//	*Instruction_SetSchema
+	//	*Instruction_OpenSharedRegions
 	Instruction   isInstruction_Instruction `protobuf_oneof:"instruction"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2551,6 +2581,15 @@ func (x *Instruction) GetSetSchema() *SetSchema {
 	return nil
 }
 
+func (x *Instruction) GetOpenSharedRegions() *OpenSharedRegions {
+	if x != nil {
+		if x, ok := x.Instruction.(*Instruction_OpenSharedRegions); ok {
+			return x.OpenSharedRegions
+		}
+	}
+	return nil
+}
+
 type isInstruction_Instruction interface {
 	isInstruction_Instruction()
 }
@@ -2595,6 +2634,10 @@ type Instruction_SetSchema struct {
 	SetSchema *SetSchema `protobuf:"bytes,10,opt,name=set_schema,json=setSchema,proto3,oneof"`
 }
 
+type Instruction_OpenSharedRegions struct {
+	OpenSharedRegions *OpenSharedRegions `protobuf:"bytes,11,opt,name=open_shared_regions,json=openSharedRegions,proto3,oneof"`
+}
+
 func (*Instruction_DropRegion) isInstruction_Instruction() {}
 
 func (*Instruction_OpenRegion) isInstruction_Instruction() {}
@@ -2614,6 +2657,8 @@ func (*Instruction_AddLearner) isInstruction_Instruction() {}
 func (*Instruction_InvalidateCaches) isInstruction_Instruction() {}
 
 func (*Instruction_SetSchema) isInstruction_Instruction() {}
+
+func (*Instruction_OpenSharedRegions) isInstruction_Instruction() {}
 
 // RegionConfig is the configuration of a region in the state: its leader and its replicas.
 type RegionConfig struct {
@@ -2865,6 +2910,63 @@ func (x *OpenRegion) GetConfig() *RegionConfig {
 	return nil
 }
 
+// OpenSharedRegions makes a datanode the owner of regions in its shared store. The node reports each
+// region as a leader at once, and opens it when it has a lease for it. It opens a region at most once
+// in an epoch, and then reports that epoch as log_epoch. It must not create a region that the store
+// lacks.
+type OpenSharedRegions struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Table *Table                 `protobuf:"bytes,1,opt,name=table,proto3" json:"table,omitempty"`
+	// Each has one replica, which is the leader.
+	Configs       []*RegionConfig `protobuf:"bytes,2,rep,name=configs,proto3" json:"configs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OpenSharedRegions) Reset() {
+	*x = OpenSharedRegions{}
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OpenSharedRegions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OpenSharedRegions) ProtoMessage() {}
+
+func (x *OpenSharedRegions) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OpenSharedRegions.ProtoReflect.Descriptor instead.
+func (*OpenSharedRegions) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *OpenSharedRegions) GetTable() *Table {
+	if x != nil {
+		return x.Table
+	}
+	return nil
+}
+
+func (x *OpenSharedRegions) GetConfigs() []*RegionConfig {
+	if x != nil {
+		return x.Configs
+	}
+	return nil
+}
+
 // CloseRegion tells a datanode to close a replica, and to keep its data. metasrv doesn't send it at
 // the moment.
 type CloseRegion struct {
@@ -2879,7 +2981,7 @@ type CloseRegion struct {
 
 func (x *CloseRegion) Reset() {
 	*x = CloseRegion{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[25]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2891,7 +2993,7 @@ func (x *CloseRegion) String() string {
 func (*CloseRegion) ProtoMessage() {}
 
 func (x *CloseRegion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[25]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2904,7 +3006,7 @@ func (x *CloseRegion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseRegion.ProtoReflect.Descriptor instead.
 func (*CloseRegion) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{25}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CloseRegion) GetRegionId() uint64 {
@@ -2948,7 +3050,7 @@ type PromoteRegion struct {
 
 func (x *PromoteRegion) Reset() {
 	*x = PromoteRegion{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[26]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2960,7 +3062,7 @@ func (x *PromoteRegion) String() string {
 func (*PromoteRegion) ProtoMessage() {}
 
 func (x *PromoteRegion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[26]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2973,7 +3075,7 @@ func (x *PromoteRegion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteRegion.ProtoReflect.Descriptor instead.
 func (*PromoteRegion) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{26}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *PromoteRegion) GetReplicaId() uint64 {
@@ -3004,7 +3106,7 @@ type DemoteRegion struct {
 
 func (x *DemoteRegion) Reset() {
 	*x = DemoteRegion{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[27]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3016,7 +3118,7 @@ func (x *DemoteRegion) String() string {
 func (*DemoteRegion) ProtoMessage() {}
 
 func (x *DemoteRegion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[27]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3029,7 +3131,7 @@ func (x *DemoteRegion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemoteRegion.ProtoReflect.Descriptor instead.
 func (*DemoteRegion) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{27}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *DemoteRegion) GetReplicaId() uint64 {
@@ -3067,7 +3169,7 @@ type FlushRegion struct {
 
 func (x *FlushRegion) Reset() {
 	*x = FlushRegion{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[28]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3079,7 +3181,7 @@ func (x *FlushRegion) String() string {
 func (*FlushRegion) ProtoMessage() {}
 
 func (x *FlushRegion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[28]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3092,7 +3194,7 @@ func (x *FlushRegion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FlushRegion.ProtoReflect.Descriptor instead.
 func (*FlushRegion) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{28}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *FlushRegion) GetRegionId() uint64 {
@@ -3135,7 +3237,7 @@ type CatchUpRegion struct {
 
 func (x *CatchUpRegion) Reset() {
 	*x = CatchUpRegion{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[29]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3147,7 +3249,7 @@ func (x *CatchUpRegion) String() string {
 func (*CatchUpRegion) ProtoMessage() {}
 
 func (x *CatchUpRegion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[29]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3160,7 +3262,7 @@ func (x *CatchUpRegion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatchUpRegion.ProtoReflect.Descriptor instead.
 func (*CatchUpRegion) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{29}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CatchUpRegion) GetReplicaId() uint64 {
@@ -3190,7 +3292,7 @@ type AddLearner struct {
 
 func (x *AddLearner) Reset() {
 	*x = AddLearner{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[30]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3202,7 +3304,7 @@ func (x *AddLearner) String() string {
 func (*AddLearner) ProtoMessage() {}
 
 func (x *AddLearner) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[30]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3215,7 +3317,7 @@ func (x *AddLearner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddLearner.ProtoReflect.Descriptor instead.
 func (*AddLearner) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{30}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *AddLearner) GetReplicaId() uint64 {
@@ -3257,7 +3359,7 @@ type InvalidateCaches struct {
 
 func (x *InvalidateCaches) Reset() {
 	*x = InvalidateCaches{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[31]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3269,7 +3371,7 @@ func (x *InvalidateCaches) String() string {
 func (*InvalidateCaches) ProtoMessage() {}
 
 func (x *InvalidateCaches) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[31]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3282,7 +3384,7 @@ func (x *InvalidateCaches) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvalidateCaches.ProtoReflect.Descriptor instead.
 func (*InvalidateCaches) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{31}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *InvalidateCaches) GetTableIds() []uint64 {
@@ -3293,7 +3395,8 @@ func (x *InvalidateCaches) GetTableIds() []uint64 {
 }
 
 // DropRegion tells a datanode to delete a replica with all its data. A node refuses it if it has
-// another replica id of the region, or a newer epoch.
+// another replica id of the region, or a newer epoch. In a shared store, it only closes the region,
+// and deletes no object.
 type DropRegion struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	RegionId    uint64                 `protobuf:"varint,1,opt,name=region_id,json=regionId,proto3" json:"region_id,omitempty"`
@@ -3310,7 +3413,7 @@ type DropRegion struct {
 
 func (x *DropRegion) Reset() {
 	*x = DropRegion{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[32]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3322,7 +3425,7 @@ func (x *DropRegion) String() string {
 func (*DropRegion) ProtoMessage() {}
 
 func (x *DropRegion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[32]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3335,7 +3438,7 @@ func (x *DropRegion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropRegion.ProtoReflect.Descriptor instead.
 func (*DropRegion) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{32}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *DropRegion) GetRegionId() uint64 {
@@ -3389,7 +3492,7 @@ type AskLeaderRequest struct {
 
 func (x *AskLeaderRequest) Reset() {
 	*x = AskLeaderRequest{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[33]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3401,7 +3504,7 @@ func (x *AskLeaderRequest) String() string {
 func (*AskLeaderRequest) ProtoMessage() {}
 
 func (x *AskLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[33]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3414,7 +3517,7 @@ func (x *AskLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskLeaderRequest.ProtoReflect.Descriptor instead.
 func (*AskLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{33}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AskLeaderRequest) GetHeader() *RequestHeader {
@@ -3436,7 +3539,7 @@ type AskLeaderResponse struct {
 
 func (x *AskLeaderResponse) Reset() {
 	*x = AskLeaderResponse{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[34]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3448,7 +3551,7 @@ func (x *AskLeaderResponse) String() string {
 func (*AskLeaderResponse) ProtoMessage() {}
 
 func (x *AskLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[34]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3461,7 +3564,7 @@ func (x *AskLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskLeaderResponse.ProtoReflect.Descriptor instead.
 func (*AskLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{34}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *AskLeaderResponse) GetHeader() *ResponseHeader {
@@ -3493,7 +3596,7 @@ type AssignNodeIdRequest struct {
 
 func (x *AssignNodeIdRequest) Reset() {
 	*x = AssignNodeIdRequest{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[35]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3505,7 +3608,7 @@ func (x *AssignNodeIdRequest) String() string {
 func (*AssignNodeIdRequest) ProtoMessage() {}
 
 func (x *AssignNodeIdRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[35]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3518,7 +3621,7 @@ func (x *AssignNodeIdRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignNodeIdRequest.ProtoReflect.Descriptor instead.
 func (*AssignNodeIdRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{35}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *AssignNodeIdRequest) GetHeader() *RequestHeader {
@@ -3559,7 +3662,7 @@ type AssignNodeIdResponse struct {
 
 func (x *AssignNodeIdResponse) Reset() {
 	*x = AssignNodeIdResponse{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[36]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3571,7 +3674,7 @@ func (x *AssignNodeIdResponse) String() string {
 func (*AssignNodeIdResponse) ProtoMessage() {}
 
 func (x *AssignNodeIdResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[36]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3584,7 +3687,7 @@ func (x *AssignNodeIdResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignNodeIdResponse.ProtoReflect.Descriptor instead.
 func (*AssignNodeIdResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{36}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *AssignNodeIdResponse) GetHeader() *ResponseHeader {
@@ -3616,7 +3719,7 @@ type CheckCatchUpRequest struct {
 
 func (x *CheckCatchUpRequest) Reset() {
 	*x = CheckCatchUpRequest{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[37]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3628,7 +3731,7 @@ func (x *CheckCatchUpRequest) String() string {
 func (*CheckCatchUpRequest) ProtoMessage() {}
 
 func (x *CheckCatchUpRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[37]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3641,7 +3744,7 @@ func (x *CheckCatchUpRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckCatchUpRequest.ProtoReflect.Descriptor instead.
 func (*CheckCatchUpRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{37}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CheckCatchUpRequest) GetHeader() *RequestHeader {
@@ -3685,7 +3788,7 @@ type CheckCatchUpResponse struct {
 
 func (x *CheckCatchUpResponse) Reset() {
 	*x = CheckCatchUpResponse{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[38]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3697,7 +3800,7 @@ func (x *CheckCatchUpResponse) String() string {
 func (*CheckCatchUpResponse) ProtoMessage() {}
 
 func (x *CheckCatchUpResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[38]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3710,7 +3813,7 @@ func (x *CheckCatchUpResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckCatchUpResponse.ProtoReflect.Descriptor instead.
 func (*CheckCatchUpResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{38}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CheckCatchUpResponse) GetHeader() *ResponseHeader {
@@ -3739,7 +3842,7 @@ var File_metasrv_v1_heartbeat_proto protoreflect.FileDescriptor
 const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\n" +
 	"\x1ametasrv/v1/heartbeat.proto\x12\n" +
-	"metasrv.v1\x1a\x15metasrv/v1/fork.proto\x1a\x17metasrv/v1/header.proto\x1a\x1emetasrv/v1/health_report.proto\x1a\x1bmetasrv/v1/key_sample.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\x1a\x1cmetasrv/v1/table_limit.proto\x1a\x1dmetasrv/v1/verification.proto\"\x9b\f\n" +
+	"metasrv.v1\x1a\x15metasrv/v1/fork.proto\x1a\x17metasrv/v1/header.proto\x1a\x1emetasrv/v1/health_report.proto\x1a\x1bmetasrv/v1/key_sample.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x1dmetasrv/v1/shared_store.proto\x1a\x16metasrv/v1/table.proto\x1a\x1cmetasrv/v1/table_limit.proto\x1a\x1dmetasrv/v1/verification.proto\"\xe6\f\n" +
 	"\x10HeartbeatRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12$\n" +
 	"\x04peer\x18\x02 \x01(\v2\x10.metasrv.v1.PeerR\x04peer\x12\x1b\n" +
@@ -3774,7 +3877,8 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x13storage_incarnation\x18, \x01(\x04H\x01R\x12storageIncarnation\x88\x01\x01\x120\n" +
 	"\x06health\x18- \x01(\v2\x18.metasrv.v1.HealthReportR\x06health\x12.\n" +
 	"\x06hashes\x18. \x01(\v2\x16.metasrv.v1.HashReportR\x06hashes\x120\n" +
-	"\x06demand\x18/ \x01(\v2\x18.metasrv.v1.DemandReportR\x06demandB\t\n" +
+	"\x06demand\x18/ \x01(\v2\x18.metasrv.v1.DemandReportR\x06demand\x12I\n" +
+	"\x12store_task_results\x180 \x03(\v2\x1b.metasrv.v1.StoreTaskResultR\x10storeTaskResultsB\t\n" +
 	"\a_digestB\x16\n" +
 	"\x14_storage_incarnation\"G\n" +
 	"\vLeasePolicy\x12\x19\n" +
@@ -3910,7 +4014,7 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\n" +
 	"is_learner\x18\x03 \x01(\bR\tisLearner\x12\x1b\n" +
 	"\tlog_epoch\x18\x14 \x01(\x04R\blogEpoch\x12!\n" +
-	"\flog_sequence\x18\x15 \x01(\x04R\vlogSequence\"\xc2\x04\n" +
+	"\flog_sequence\x18\x15 \x01(\x04R\vlogSequence\"\xea\x04\n" +
 	"\bNodeInfo\x12(\n" +
 	"\x04role\x18\x01 \x01(\x0e2\x14.metasrv.v1.NodeRoleR\x04role\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x128\n" +
@@ -3922,7 +4026,8 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\fkeeps_leases\x18\x14 \x01(\bR\vkeepsLeases\x12\x14\n" +
 	"\x05group\x18\x15 \x01(\tR\x05group\x121\n" +
 	"\tabilities\x18\x16 \x03(\x0e2\x13.metasrv.v1.AbilityR\tabilities\x12\x1c\n" +
-	"\tephemeral\x18\x17 \x01(\bR\tephemeral\x1a9\n" +
+	"\tephemeral\x18\x17 \x01(\bR\tephemeral\x12&\n" +
+	"\x0fshared_store_id\x18\x18 \x01(\x04R\rsharedStoreId\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a8\n" +
@@ -3942,7 +4047,7 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error\"\x9c\b\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"\xd4\b\n" +
 	"\x11HeartbeatResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12\x18\n" +
 	"\apayload\x18\x02 \x03(\fR\apayload\x12\x1a\n" +
@@ -3967,8 +4072,10 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x11schemas_unsettled\x18# \x01(\bR\x10schemasUnsettled\x12=\n" +
 	"\rhealth_advice\x18) \x01(\v2\x18.metasrv.v1.HealthAdviceR\fhealthAdvice\x128\n" +
 	"\fstart_hashes\x18* \x03(\v2\x15.metasrv.v1.StartHashR\vstartHashes\x12:\n" +
-	"\flimit_shares\x18+ \x01(\v2\x17.metasrv.v1.LimitSharesR\vlimitSharesB\t\n" +
-	"\a_digest\"\x98\x05\n" +
+	"\flimit_shares\x18+ \x01(\v2\x17.metasrv.v1.LimitSharesR\vlimitShares\x126\n" +
+	"\vstore_tasks\x18, \x03(\v2\x15.metasrv.v1.StoreTaskR\n" +
+	"storeTasksB\t\n" +
+	"\a_digest\"\xe9\x05\n" +
 	"\vInstruction\x129\n" +
 	"\vdrop_region\x18\x01 \x01(\v2\x16.metasrv.v1.DropRegionH\x00R\n" +
 	"dropRegion\x129\n" +
@@ -3984,7 +4091,8 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x11invalidate_caches\x18\t \x01(\v2\x1c.metasrv.v1.InvalidateCachesH\x00R\x10invalidateCaches\x126\n" +
 	"\n" +
 	"set_schema\x18\n" +
-	" \x01(\v2\x15.metasrv.v1.SetSchemaH\x00R\tsetSchemaB\r\n" +
+	" \x01(\v2\x15.metasrv.v1.SetSchemaH\x00R\tsetSchema\x12O\n" +
+	"\x13open_shared_regions\x18\v \x01(\v2\x1d.metasrv.v1.OpenSharedRegionsH\x00R\x11openSharedRegionsB\r\n" +
 	"\vinstruction\"\xb9\x03\n" +
 	"\fRegionConfig\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12!\n" +
@@ -4008,7 +4116,10 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"OpenRegion\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x120\n" +
-	"\x06config\x18\x02 \x01(\v2\x18.metasrv.v1.RegionConfigR\x06config\"\x8f\x01\n" +
+	"\x06config\x18\x02 \x01(\v2\x18.metasrv.v1.RegionConfigR\x06config\"p\n" +
+	"\x11OpenSharedRegions\x12'\n" +
+	"\x05table\x18\x01 \x01(\v2\x11.metasrv.v1.TableR\x05table\x122\n" +
+	"\aconfigs\x18\x02 \x03(\v2\x18.metasrv.v1.RegionConfigR\aconfigs\"\x8f\x01\n" +
 	"\vCloseRegion\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
@@ -4104,7 +4215,7 @@ func file_metasrv_v1_heartbeat_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_v1_heartbeat_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_metasrv_v1_heartbeat_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
+var file_metasrv_v1_heartbeat_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
 var file_metasrv_v1_heartbeat_proto_goTypes = []any{
 	(ReplicaRole)(0),             // 0: metasrv.v1.ReplicaRole
 	(NodeRole)(0),                // 1: metasrv.v1.NodeRole
@@ -4133,48 +4244,51 @@ var file_metasrv_v1_heartbeat_proto_goTypes = []any{
 	(*RegionConfig)(nil),         // 24: metasrv.v1.RegionConfig
 	(*ReplicaConfig)(nil),        // 25: metasrv.v1.ReplicaConfig
 	(*OpenRegion)(nil),           // 26: metasrv.v1.OpenRegion
-	(*CloseRegion)(nil),          // 27: metasrv.v1.CloseRegion
-	(*PromoteRegion)(nil),        // 28: metasrv.v1.PromoteRegion
-	(*DemoteRegion)(nil),         // 29: metasrv.v1.DemoteRegion
-	(*FlushRegion)(nil),          // 30: metasrv.v1.FlushRegion
-	(*CatchUpRegion)(nil),        // 31: metasrv.v1.CatchUpRegion
-	(*AddLearner)(nil),           // 32: metasrv.v1.AddLearner
-	(*InvalidateCaches)(nil),     // 33: metasrv.v1.InvalidateCaches
-	(*DropRegion)(nil),           // 34: metasrv.v1.DropRegion
-	(*AskLeaderRequest)(nil),     // 35: metasrv.v1.AskLeaderRequest
-	(*AskLeaderResponse)(nil),    // 36: metasrv.v1.AskLeaderResponse
-	(*AssignNodeIdRequest)(nil),  // 37: metasrv.v1.AssignNodeIdRequest
-	(*AssignNodeIdResponse)(nil), // 38: metasrv.v1.AssignNodeIdResponse
-	(*CheckCatchUpRequest)(nil),  // 39: metasrv.v1.CheckCatchUpRequest
-	(*CheckCatchUpResponse)(nil), // 40: metasrv.v1.CheckCatchUpResponse
-	nil,                          // 41: metasrv.v1.NodeStat.AttrsEntry
-	nil,                          // 42: metasrv.v1.RegionStat.AttrsEntry
-	nil,                          // 43: metasrv.v1.NodeInfo.LabelsEntry
-	nil,                          // 44: metasrv.v1.NodeInfo.AttrsEntry
-	(*RequestHeader)(nil),        // 45: metasrv.v1.RequestHeader
-	(*Peer)(nil),                 // 46: metasrv.v1.Peer
-	(*KeySample)(nil),            // 47: metasrv.v1.KeySample
-	(*FillReport)(nil),           // 48: metasrv.v1.FillReport
-	(*HealthReport)(nil),         // 49: metasrv.v1.HealthReport
-	(*HashReport)(nil),           // 50: metasrv.v1.HashReport
-	(*DemandReport)(nil),         // 51: metasrv.v1.DemandReport
-	(*Table)(nil),                // 52: metasrv.v1.Table
-	(*RegionKeys)(nil),           // 53: metasrv.v1.RegionKeys
-	(*Fork)(nil),                 // 54: metasrv.v1.Fork
-	(*TableName)(nil),            // 55: metasrv.v1.TableName
-	(Ability)(0),                 // 56: metasrv.v1.Ability
-	(*ResponseHeader)(nil),       // 57: metasrv.v1.ResponseHeader
-	(*SampleKeys)(nil),           // 58: metasrv.v1.SampleKeys
-	(*HealthAdvice)(nil),         // 59: metasrv.v1.HealthAdvice
-	(*StartHash)(nil),            // 60: metasrv.v1.StartHash
-	(*LimitShares)(nil),          // 61: metasrv.v1.LimitShares
-	(*SetSchema)(nil),            // 62: metasrv.v1.SetSchema
-	(*Lineage)(nil),              // 63: metasrv.v1.Lineage
-	(*Region)(nil),               // 64: metasrv.v1.Region
+	(*OpenSharedRegions)(nil),    // 27: metasrv.v1.OpenSharedRegions
+	(*CloseRegion)(nil),          // 28: metasrv.v1.CloseRegion
+	(*PromoteRegion)(nil),        // 29: metasrv.v1.PromoteRegion
+	(*DemoteRegion)(nil),         // 30: metasrv.v1.DemoteRegion
+	(*FlushRegion)(nil),          // 31: metasrv.v1.FlushRegion
+	(*CatchUpRegion)(nil),        // 32: metasrv.v1.CatchUpRegion
+	(*AddLearner)(nil),           // 33: metasrv.v1.AddLearner
+	(*InvalidateCaches)(nil),     // 34: metasrv.v1.InvalidateCaches
+	(*DropRegion)(nil),           // 35: metasrv.v1.DropRegion
+	(*AskLeaderRequest)(nil),     // 36: metasrv.v1.AskLeaderRequest
+	(*AskLeaderResponse)(nil),    // 37: metasrv.v1.AskLeaderResponse
+	(*AssignNodeIdRequest)(nil),  // 38: metasrv.v1.AssignNodeIdRequest
+	(*AssignNodeIdResponse)(nil), // 39: metasrv.v1.AssignNodeIdResponse
+	(*CheckCatchUpRequest)(nil),  // 40: metasrv.v1.CheckCatchUpRequest
+	(*CheckCatchUpResponse)(nil), // 41: metasrv.v1.CheckCatchUpResponse
+	nil,                          // 42: metasrv.v1.NodeStat.AttrsEntry
+	nil,                          // 43: metasrv.v1.RegionStat.AttrsEntry
+	nil,                          // 44: metasrv.v1.NodeInfo.LabelsEntry
+	nil,                          // 45: metasrv.v1.NodeInfo.AttrsEntry
+	(*RequestHeader)(nil),        // 46: metasrv.v1.RequestHeader
+	(*Peer)(nil),                 // 47: metasrv.v1.Peer
+	(*KeySample)(nil),            // 48: metasrv.v1.KeySample
+	(*FillReport)(nil),           // 49: metasrv.v1.FillReport
+	(*HealthReport)(nil),         // 50: metasrv.v1.HealthReport
+	(*HashReport)(nil),           // 51: metasrv.v1.HashReport
+	(*DemandReport)(nil),         // 52: metasrv.v1.DemandReport
+	(*StoreTaskResult)(nil),      // 53: metasrv.v1.StoreTaskResult
+	(*Table)(nil),                // 54: metasrv.v1.Table
+	(*RegionKeys)(nil),           // 55: metasrv.v1.RegionKeys
+	(*Fork)(nil),                 // 56: metasrv.v1.Fork
+	(*TableName)(nil),            // 57: metasrv.v1.TableName
+	(Ability)(0),                 // 58: metasrv.v1.Ability
+	(*ResponseHeader)(nil),       // 59: metasrv.v1.ResponseHeader
+	(*SampleKeys)(nil),           // 60: metasrv.v1.SampleKeys
+	(*HealthAdvice)(nil),         // 61: metasrv.v1.HealthAdvice
+	(*StartHash)(nil),            // 62: metasrv.v1.StartHash
+	(*LimitShares)(nil),          // 63: metasrv.v1.LimitShares
+	(*StoreTask)(nil),            // 64: metasrv.v1.StoreTask
+	(*SetSchema)(nil),            // 65: metasrv.v1.SetSchema
+	(*Lineage)(nil),              // 66: metasrv.v1.Lineage
+	(*Region)(nil),               // 67: metasrv.v1.Region
 }
 var file_metasrv_v1_heartbeat_proto_depIdxs = []int32{
-	45, // 0: metasrv.v1.HeartbeatRequest.header:type_name -> metasrv.v1.RequestHeader
-	46, // 1: metasrv.v1.HeartbeatRequest.peer:type_name -> metasrv.v1.Peer
+	46, // 0: metasrv.v1.HeartbeatRequest.header:type_name -> metasrv.v1.RequestHeader
+	47, // 1: metasrv.v1.HeartbeatRequest.peer:type_name -> metasrv.v1.Peer
 	14, // 2: metasrv.v1.HeartbeatRequest.report_interval:type_name -> metasrv.v1.TimeInterval
 	15, // 3: metasrv.v1.HeartbeatRequest.node_stat:type_name -> metasrv.v1.NodeStat
 	16, // 4: metasrv.v1.HeartbeatRequest.region_stats:type_name -> metasrv.v1.RegionStat
@@ -4185,87 +4299,92 @@ var file_metasrv_v1_heartbeat_proto_depIdxs = []int32{
 	12, // 9: metasrv.v1.HeartbeatRequest.in_sync_changes:type_name -> metasrv.v1.InSyncChange
 	8,  // 10: metasrv.v1.HeartbeatRequest.group:type_name -> metasrv.v1.GroupReport
 	6,  // 11: metasrv.v1.HeartbeatRequest.descriptions:type_name -> metasrv.v1.TableDescription
-	47, // 12: metasrv.v1.HeartbeatRequest.key_samples:type_name -> metasrv.v1.KeySample
+	48, // 12: metasrv.v1.HeartbeatRequest.key_samples:type_name -> metasrv.v1.KeySample
 	4,  // 13: metasrv.v1.HeartbeatRequest.wrong_addresses:type_name -> metasrv.v1.WrongAddress
-	48, // 14: metasrv.v1.HeartbeatRequest.fills:type_name -> metasrv.v1.FillReport
+	49, // 14: metasrv.v1.HeartbeatRequest.fills:type_name -> metasrv.v1.FillReport
 	16, // 15: metasrv.v1.HeartbeatRequest.unlisted_stats:type_name -> metasrv.v1.RegionStat
-	49, // 16: metasrv.v1.HeartbeatRequest.health:type_name -> metasrv.v1.HealthReport
-	50, // 17: metasrv.v1.HeartbeatRequest.hashes:type_name -> metasrv.v1.HashReport
-	51, // 18: metasrv.v1.HeartbeatRequest.demand:type_name -> metasrv.v1.DemandReport
-	46, // 19: metasrv.v1.WrongAddress.peer:type_name -> metasrv.v1.Peer
-	52, // 20: metasrv.v1.TableDescription.definition:type_name -> metasrv.v1.Table
-	7,  // 21: metasrv.v1.TableDescription.replicas:type_name -> metasrv.v1.ReplicaDescription
-	24, // 22: metasrv.v1.ReplicaDescription.config:type_name -> metasrv.v1.RegionConfig
-	53, // 23: metasrv.v1.ReplicaDescription.keys:type_name -> metasrv.v1.RegionKeys
-	46, // 24: metasrv.v1.GroupStatus.writer:type_name -> metasrv.v1.Peer
-	10, // 25: metasrv.v1.GroupStatus.members:type_name -> metasrv.v1.GroupMember
-	46, // 26: metasrv.v1.GroupMember.peer:type_name -> metasrv.v1.Peer
-	54, // 27: metasrv.v1.InSyncChange.fork:type_name -> metasrv.v1.Fork
-	12, // 28: metasrv.v1.InSyncResult.change:type_name -> metasrv.v1.InSyncChange
-	41, // 29: metasrv.v1.NodeStat.attrs:type_name -> metasrv.v1.NodeStat.AttrsEntry
-	55, // 30: metasrv.v1.RegionStat.table_name:type_name -> metasrv.v1.TableName
-	0,  // 31: metasrv.v1.RegionStat.role:type_name -> metasrv.v1.ReplicaRole
-	17, // 32: metasrv.v1.RegionStat.replica_states:type_name -> metasrv.v1.ReplicaState
-	42, // 33: metasrv.v1.RegionStat.attrs:type_name -> metasrv.v1.RegionStat.AttrsEntry
-	46, // 34: metasrv.v1.ReplicaStat.peer:type_name -> metasrv.v1.Peer
-	1,  // 35: metasrv.v1.NodeInfo.role:type_name -> metasrv.v1.NodeRole
-	43, // 36: metasrv.v1.NodeInfo.labels:type_name -> metasrv.v1.NodeInfo.LabelsEntry
-	44, // 37: metasrv.v1.NodeInfo.attrs:type_name -> metasrv.v1.NodeInfo.AttrsEntry
-	20, // 38: metasrv.v1.NodeInfo.capacity:type_name -> metasrv.v1.Capacity
-	56, // 39: metasrv.v1.NodeInfo.abilities:type_name -> metasrv.v1.Ability
-	57, // 40: metasrv.v1.HeartbeatResponse.header:type_name -> metasrv.v1.ResponseHeader
-	11, // 41: metasrv.v1.HeartbeatResponse.ungranted:type_name -> metasrv.v1.ReplicaRef
-	13, // 42: metasrv.v1.HeartbeatResponse.in_sync_results:type_name -> metasrv.v1.InSyncResult
-	9,  // 43: metasrv.v1.HeartbeatResponse.group:type_name -> metasrv.v1.GroupStatus
-	5,  // 44: metasrv.v1.HeartbeatResponse.describe:type_name -> metasrv.v1.DescribeTable
-	58, // 45: metasrv.v1.HeartbeatResponse.sample_keys:type_name -> metasrv.v1.SampleKeys
-	3,  // 46: metasrv.v1.HeartbeatResponse.lease_policies:type_name -> metasrv.v1.LeasePolicy
-	59, // 47: metasrv.v1.HeartbeatResponse.health_advice:type_name -> metasrv.v1.HealthAdvice
-	60, // 48: metasrv.v1.HeartbeatResponse.start_hashes:type_name -> metasrv.v1.StartHash
-	61, // 49: metasrv.v1.HeartbeatResponse.limit_shares:type_name -> metasrv.v1.LimitShares
-	34, // 50: metasrv.v1.Instruction.drop_region:type_name -> metasrv.v1.DropRegion
-	26, // 51: metasrv.v1.Instruction.open_region:type_name -> metasrv.v1.OpenRegion
-	27, // 52: metasrv.v1.Instruction.close_region:type_name -> metasrv.v1.CloseRegion
-	28, // 53: metasrv.v1.Instruction.promote_region:type_name -> metasrv.v1.PromoteRegion
-	29, // 54: metasrv.v1.Instruction.demote_region:type_name -> metasrv.v1.DemoteRegion
-	30, // 55: metasrv.v1.Instruction.flush_region:type_name -> metasrv.v1.FlushRegion
-	31, // 56: metasrv.v1.Instruction.catch_up_region:type_name -> metasrv.v1.CatchUpRegion
-	32, // 57: metasrv.v1.Instruction.add_learner:type_name -> metasrv.v1.AddLearner
-	33, // 58: metasrv.v1.Instruction.invalidate_caches:type_name -> metasrv.v1.InvalidateCaches
-	62, // 59: metasrv.v1.Instruction.set_schema:type_name -> metasrv.v1.SetSchema
-	25, // 60: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
-	63, // 61: metasrv.v1.RegionConfig.lineage:type_name -> metasrv.v1.Lineage
-	54, // 62: metasrv.v1.RegionConfig.forks:type_name -> metasrv.v1.Fork
-	46, // 63: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
-	24, // 64: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 65: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 66: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 67: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 68: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
-	52, // 69: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
-	64, // 70: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
-	54, // 71: metasrv.v1.DropRegion.forks:type_name -> metasrv.v1.Fork
-	45, // 72: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
-	57, // 73: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
-	46, // 74: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
-	45, // 75: metasrv.v1.AssignNodeIdRequest.header:type_name -> metasrv.v1.RequestHeader
-	1,  // 76: metasrv.v1.AssignNodeIdRequest.role:type_name -> metasrv.v1.NodeRole
-	57, // 77: metasrv.v1.AssignNodeIdResponse.header:type_name -> metasrv.v1.ResponseHeader
-	45, // 78: metasrv.v1.CheckCatchUpRequest.header:type_name -> metasrv.v1.RequestHeader
-	57, // 79: metasrv.v1.CheckCatchUpResponse.header:type_name -> metasrv.v1.ResponseHeader
-	2,  // 80: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
-	35, // 81: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
-	37, // 82: metasrv.v1.Heartbeat.AssignNodeId:input_type -> metasrv.v1.AssignNodeIdRequest
-	39, // 83: metasrv.v1.Heartbeat.CheckCatchUp:input_type -> metasrv.v1.CheckCatchUpRequest
-	22, // 84: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
-	36, // 85: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
-	38, // 86: metasrv.v1.Heartbeat.AssignNodeId:output_type -> metasrv.v1.AssignNodeIdResponse
-	40, // 87: metasrv.v1.Heartbeat.CheckCatchUp:output_type -> metasrv.v1.CheckCatchUpResponse
-	84, // [84:88] is the sub-list for method output_type
-	80, // [80:84] is the sub-list for method input_type
-	80, // [80:80] is the sub-list for extension type_name
-	80, // [80:80] is the sub-list for extension extendee
-	0,  // [0:80] is the sub-list for field type_name
+	50, // 16: metasrv.v1.HeartbeatRequest.health:type_name -> metasrv.v1.HealthReport
+	51, // 17: metasrv.v1.HeartbeatRequest.hashes:type_name -> metasrv.v1.HashReport
+	52, // 18: metasrv.v1.HeartbeatRequest.demand:type_name -> metasrv.v1.DemandReport
+	53, // 19: metasrv.v1.HeartbeatRequest.store_task_results:type_name -> metasrv.v1.StoreTaskResult
+	47, // 20: metasrv.v1.WrongAddress.peer:type_name -> metasrv.v1.Peer
+	54, // 21: metasrv.v1.TableDescription.definition:type_name -> metasrv.v1.Table
+	7,  // 22: metasrv.v1.TableDescription.replicas:type_name -> metasrv.v1.ReplicaDescription
+	24, // 23: metasrv.v1.ReplicaDescription.config:type_name -> metasrv.v1.RegionConfig
+	55, // 24: metasrv.v1.ReplicaDescription.keys:type_name -> metasrv.v1.RegionKeys
+	47, // 25: metasrv.v1.GroupStatus.writer:type_name -> metasrv.v1.Peer
+	10, // 26: metasrv.v1.GroupStatus.members:type_name -> metasrv.v1.GroupMember
+	47, // 27: metasrv.v1.GroupMember.peer:type_name -> metasrv.v1.Peer
+	56, // 28: metasrv.v1.InSyncChange.fork:type_name -> metasrv.v1.Fork
+	12, // 29: metasrv.v1.InSyncResult.change:type_name -> metasrv.v1.InSyncChange
+	42, // 30: metasrv.v1.NodeStat.attrs:type_name -> metasrv.v1.NodeStat.AttrsEntry
+	57, // 31: metasrv.v1.RegionStat.table_name:type_name -> metasrv.v1.TableName
+	0,  // 32: metasrv.v1.RegionStat.role:type_name -> metasrv.v1.ReplicaRole
+	17, // 33: metasrv.v1.RegionStat.replica_states:type_name -> metasrv.v1.ReplicaState
+	43, // 34: metasrv.v1.RegionStat.attrs:type_name -> metasrv.v1.RegionStat.AttrsEntry
+	47, // 35: metasrv.v1.ReplicaStat.peer:type_name -> metasrv.v1.Peer
+	1,  // 36: metasrv.v1.NodeInfo.role:type_name -> metasrv.v1.NodeRole
+	44, // 37: metasrv.v1.NodeInfo.labels:type_name -> metasrv.v1.NodeInfo.LabelsEntry
+	45, // 38: metasrv.v1.NodeInfo.attrs:type_name -> metasrv.v1.NodeInfo.AttrsEntry
+	20, // 39: metasrv.v1.NodeInfo.capacity:type_name -> metasrv.v1.Capacity
+	58, // 40: metasrv.v1.NodeInfo.abilities:type_name -> metasrv.v1.Ability
+	59, // 41: metasrv.v1.HeartbeatResponse.header:type_name -> metasrv.v1.ResponseHeader
+	11, // 42: metasrv.v1.HeartbeatResponse.ungranted:type_name -> metasrv.v1.ReplicaRef
+	13, // 43: metasrv.v1.HeartbeatResponse.in_sync_results:type_name -> metasrv.v1.InSyncResult
+	9,  // 44: metasrv.v1.HeartbeatResponse.group:type_name -> metasrv.v1.GroupStatus
+	5,  // 45: metasrv.v1.HeartbeatResponse.describe:type_name -> metasrv.v1.DescribeTable
+	60, // 46: metasrv.v1.HeartbeatResponse.sample_keys:type_name -> metasrv.v1.SampleKeys
+	3,  // 47: metasrv.v1.HeartbeatResponse.lease_policies:type_name -> metasrv.v1.LeasePolicy
+	61, // 48: metasrv.v1.HeartbeatResponse.health_advice:type_name -> metasrv.v1.HealthAdvice
+	62, // 49: metasrv.v1.HeartbeatResponse.start_hashes:type_name -> metasrv.v1.StartHash
+	63, // 50: metasrv.v1.HeartbeatResponse.limit_shares:type_name -> metasrv.v1.LimitShares
+	64, // 51: metasrv.v1.HeartbeatResponse.store_tasks:type_name -> metasrv.v1.StoreTask
+	35, // 52: metasrv.v1.Instruction.drop_region:type_name -> metasrv.v1.DropRegion
+	26, // 53: metasrv.v1.Instruction.open_region:type_name -> metasrv.v1.OpenRegion
+	28, // 54: metasrv.v1.Instruction.close_region:type_name -> metasrv.v1.CloseRegion
+	29, // 55: metasrv.v1.Instruction.promote_region:type_name -> metasrv.v1.PromoteRegion
+	30, // 56: metasrv.v1.Instruction.demote_region:type_name -> metasrv.v1.DemoteRegion
+	31, // 57: metasrv.v1.Instruction.flush_region:type_name -> metasrv.v1.FlushRegion
+	32, // 58: metasrv.v1.Instruction.catch_up_region:type_name -> metasrv.v1.CatchUpRegion
+	33, // 59: metasrv.v1.Instruction.add_learner:type_name -> metasrv.v1.AddLearner
+	34, // 60: metasrv.v1.Instruction.invalidate_caches:type_name -> metasrv.v1.InvalidateCaches
+	65, // 61: metasrv.v1.Instruction.set_schema:type_name -> metasrv.v1.SetSchema
+	27, // 62: metasrv.v1.Instruction.open_shared_regions:type_name -> metasrv.v1.OpenSharedRegions
+	25, // 63: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
+	66, // 64: metasrv.v1.RegionConfig.lineage:type_name -> metasrv.v1.Lineage
+	56, // 65: metasrv.v1.RegionConfig.forks:type_name -> metasrv.v1.Fork
+	47, // 66: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
+	24, // 67: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
+	54, // 68: metasrv.v1.OpenSharedRegions.table:type_name -> metasrv.v1.Table
+	24, // 69: metasrv.v1.OpenSharedRegions.configs:type_name -> metasrv.v1.RegionConfig
+	24, // 70: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 71: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 72: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 73: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
+	54, // 74: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
+	67, // 75: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
+	56, // 76: metasrv.v1.DropRegion.forks:type_name -> metasrv.v1.Fork
+	46, // 77: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
+	59, // 78: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
+	47, // 79: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
+	46, // 80: metasrv.v1.AssignNodeIdRequest.header:type_name -> metasrv.v1.RequestHeader
+	1,  // 81: metasrv.v1.AssignNodeIdRequest.role:type_name -> metasrv.v1.NodeRole
+	59, // 82: metasrv.v1.AssignNodeIdResponse.header:type_name -> metasrv.v1.ResponseHeader
+	46, // 83: metasrv.v1.CheckCatchUpRequest.header:type_name -> metasrv.v1.RequestHeader
+	59, // 84: metasrv.v1.CheckCatchUpResponse.header:type_name -> metasrv.v1.ResponseHeader
+	2,  // 85: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
+	36, // 86: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
+	38, // 87: metasrv.v1.Heartbeat.AssignNodeId:input_type -> metasrv.v1.AssignNodeIdRequest
+	40, // 88: metasrv.v1.Heartbeat.CheckCatchUp:input_type -> metasrv.v1.CheckCatchUpRequest
+	22, // 89: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
+	37, // 90: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
+	39, // 91: metasrv.v1.Heartbeat.AssignNodeId:output_type -> metasrv.v1.AssignNodeIdResponse
+	41, // 92: metasrv.v1.Heartbeat.CheckCatchUp:output_type -> metasrv.v1.CheckCatchUpResponse
+	89, // [89:93] is the sub-list for method output_type
+	85, // [85:89] is the sub-list for method input_type
+	85, // [85:85] is the sub-list for extension type_name
+	85, // [85:85] is the sub-list for extension extendee
+	0,  // [0:85] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_heartbeat_proto_init() }
@@ -4279,6 +4398,7 @@ func file_metasrv_v1_heartbeat_proto_init() {
 	file_metasrv_v1_key_sample_proto_init()
 	file_metasrv_v1_lineage_proto_init()
 	file_metasrv_v1_method_spec_proto_init()
+	file_metasrv_v1_shared_store_proto_init()
 	file_metasrv_v1_table_proto_init()
 	file_metasrv_v1_table_limit_proto_init()
 	file_metasrv_v1_verification_proto_init()
@@ -4295,15 +4415,16 @@ func file_metasrv_v1_heartbeat_proto_init() {
 		(*Instruction_AddLearner)(nil),
 		(*Instruction_InvalidateCaches)(nil),
 		(*Instruction_SetSchema)(nil),
+		(*Instruction_OpenSharedRegions)(nil),
 	}
-	file_metasrv_v1_heartbeat_proto_msgTypes[37].OneofWrappers = []any{}
+	file_metasrv_v1_heartbeat_proto_msgTypes[38].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_heartbeat_proto_rawDesc), len(file_metasrv_v1_heartbeat_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   43,
+			NumMessages:   44,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -43,7 +43,7 @@ type CreateRequest struct {
 	// If a region has no replica in sync left, another replica is elected, and rows that it lacks are
 	// lost. Otherwise the region waits until a replica that was in sync comes back.
 	UncleanFailover bool `protobuf:"varint,25,opt,name=unclean_failover,json=uncleanFailover,proto3" json:"unclean_failover,omitempty"`
-	// Where the datanodes store the table's data. STORAGE_KIND_SHARED is not supported yet.
+	// Where the datanodes store the table's data. STORAGE_KIND_SHARED needs cluster version 5.
 	Storage StorageKind `protobuf:"varint,26,opt,name=storage,proto3,enum=metasrv.v1.StorageKind" json:"storage,omitempty"`
 	// Group of nodes for the regions. The group's writer leads them, and its other live nodes have
 	// the other replicas. Empty: datanodes without a group. If all datanodes are in groups, each
@@ -56,8 +56,11 @@ type CreateRequest struct {
 	// Writes to a region are refused while it has fewer in-sync replicas, including the leader. At
 	// most replicas. 0: the table follows ClusterConfig.min_in_sync_replicas. Needs cluster version 5.
 	MinInSyncReplicas uint32 `protobuf:"varint,29,opt,name=min_in_sync_replicas,json=minInSyncReplicas,proto3" json:"min_in_sync_replicas,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// For STORAGE_KIND_SHARED: the NodeInfo.shared_store_id of the datanodes that get the regions. 0:
+	// the store of the live datanodes, if there is only one.
+	SharedStoreId uint64 `protobuf:"varint,30,opt,name=shared_store_id,json=sharedStoreId,proto3" json:"shared_store_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CreateRequest) Reset() {
@@ -177,6 +180,13 @@ func (x *CreateRequest) GetUnreachableNodeIds() []uint64 {
 func (x *CreateRequest) GetMinInSyncReplicas() uint32 {
 	if x != nil {
 		return x.MinInSyncReplicas
+	}
+	return 0
+}
+
+func (x *CreateRequest) GetSharedStoreId() uint64 {
+	if x != nil {
+		return x.SharedStoreId
 	}
 	return 0
 }
@@ -1003,7 +1013,7 @@ var File_metasrv_v1_router_proto protoreflect.FileDescriptor
 const file_metasrv_v1_router_proto_rawDesc = "" +
 	"\n" +
 	"\x17metasrv/v1/router.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1emetasrv/v1/health_report.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\"\xe4\x04\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1emetasrv/v1/health_report.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\"\x8c\x05\n" +
 	"\rCreateRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x124\n" +
 	"\n" +
@@ -1021,7 +1031,8 @@ const file_metasrv_v1_router_proto_rawDesc = "" +
 	"\astorage\x18\x1a \x01(\x0e2\x17.metasrv.v1.StorageKindR\astorage\x12\x14\n" +
 	"\x05group\x18\x1b \x01(\tR\x05group\x120\n" +
 	"\x14unreachable_node_ids\x18\x1c \x03(\x04R\x12unreachableNodeIds\x12/\n" +
-	"\x14min_in_sync_replicas\x18\x1d \x01(\rR\x11minInSyncReplicas\"\x96\x01\n" +
+	"\x14min_in_sync_replicas\x18\x1d \x01(\rR\x11minInSyncReplicas\x12&\n" +
+	"\x0fshared_store_id\x18\x1e \x01(\x04R\rsharedStoreId\"\x96\x01\n" +
 	"\fRouteRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x126\n" +
 	"\vtable_names\x18\x02 \x03(\v2\x15.metasrv.v1.TableNameR\n" +

@@ -168,6 +168,8 @@ const (
 	Ability_ABILITY_EXPRESSION_RULE Ability = 5
 	// The datanode enforces RegionConfig.min_in_sync_replicas.
 	Ability_ABILITY_MIN_IN_SYNC Ability = 6
+	// The datanode has its regions in a shared store. See NodeInfo.shared_store_id.
+	Ability_ABILITY_SHARED_STORAGE Ability = 7
 )
 
 // Enum value maps for Ability.
@@ -180,6 +182,7 @@ var (
 		4: "ABILITY_TRUNCATE",
 		5: "ABILITY_EXPRESSION_RULE",
 		6: "ABILITY_MIN_IN_SYNC",
+		7: "ABILITY_SHARED_STORAGE",
 	}
 	Ability_value = map[string]int32{
 		"ABILITY_UNSPECIFIED":     0,
@@ -189,6 +192,7 @@ var (
 		"ABILITY_TRUNCATE":        4,
 		"ABILITY_EXPRESSION_RULE": 5,
 		"ABILITY_MIN_IN_SYNC":     6,
+		"ABILITY_SHARED_STORAGE":  7,
 	}
 )
 
@@ -292,8 +296,9 @@ const (
 	StorageKind_STORAGE_KIND_UNSPECIFIED StorageKind = 0
 	// Each replica has its own copy.
 	StorageKind_STORAGE_KIND_LOCAL StorageKind = 1
-	// There is one copy that every datanode can reach. Its manifest is written only with the current
-	// leader_epoch, so any datanode can take over a region.
+	// There is one copy, in a shared store such as an S3 bucket. A region has one replica, its owner,
+	// and any datanode of that store can take it over in a higher leader_epoch. The new owner fences
+	// the writes and deletions of earlier owners: see docs/datanode-protocol.md.
 	StorageKind_STORAGE_KIND_SHARED StorageKind = 2
 )
 
@@ -1505,7 +1510,9 @@ type Table struct {
 	// Creation time in milliseconds since 1970-01-01 UTC, by the metasrv leader's clock. For display.
 	CreatedAtMs int64 `protobuf:"varint,24,opt,name=created_at_ms,json=createdAtMs,proto3" json:"created_at_ms,omitempty"`
 	// Only in state RETAINED.
-	Retention     *Retention `protobuf:"bytes,30,opt,name=retention,proto3,oneof" json:"retention,omitempty"`
+	Retention *Retention `protobuf:"bytes,30,opt,name=retention,proto3,oneof" json:"retention,omitempty"`
+	// The store with the table's data, for STORAGE_KIND_SHARED. Otherwise 0.
+	SharedStoreId uint64 `protobuf:"varint,25,opt,name=shared_store_id,json=sharedStoreId,proto3" json:"shared_store_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1601,6 +1608,13 @@ func (x *Table) GetRetention() *Retention {
 		return x.Retention
 	}
 	return nil
+}
+
+func (x *Table) GetSharedStoreId() uint64 {
+	if x != nil {
+		return x.SharedStoreId
+	}
+	return 0
 }
 
 // Retention says how long a dropped table is kept. Times are in milliseconds since 1970-01-01 UTC,
@@ -2406,7 +2420,7 @@ const file_metasrv_v1_table_proto_rawDesc = "" +
 	"\x13PartitionComparison\x12\x16\n" +
 	"\x06column\x18\x01 \x01(\tR\x06column\x12-\n" +
 	"\x02op\x18\x02 \x01(\x0e2\x1d.metasrv.v1.PartitionOperatorR\x02op\x12'\n" +
-	"\x05value\x18\x03 \x01(\v2\x11.metasrv.v1.ValueR\x05value\"\xa4\x03\n" +
+	"\x05value\x18\x03 \x01(\v2\x11.metasrv.v1.ValueR\x05value\"\xcc\x03\n" +
 	"\x05Table\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x124\n" +
 	"\n" +
@@ -2417,7 +2431,8 @@ const file_metasrv_v1_table_proto_rawDesc = "" +
 	"\x0epartition_rule\x18\x16 \x01(\v2\x19.metasrv.v1.PartitionRuleR\rpartitionRule\x12,\n" +
 	"\x05state\x18\x17 \x01(\x0e2\x16.metasrv.v1.TableStateR\x05state\x12\"\n" +
 	"\rcreated_at_ms\x18\x18 \x01(\x03R\vcreatedAtMs\x128\n" +
-	"\tretention\x18\x1e \x01(\v2\x15.metasrv.v1.RetentionH\x00R\tretention\x88\x01\x01B\f\n" +
+	"\tretention\x18\x1e \x01(\v2\x15.metasrv.v1.RetentionH\x00R\tretention\x88\x01\x01\x12&\n" +
+	"\x0fshared_store_id\x18\x19 \x01(\x04R\rsharedStoreIdB\f\n" +
 	"\n" +
 	"_retention\"O\n" +
 	"\tRetention\x12\"\n" +
@@ -2469,7 +2484,7 @@ const file_metasrv_v1_table_proto_rawDesc = "" +
 	"\x17PARTITION_OPERATOR_LESS\x10\x03\x12$\n" +
 	" PARTITION_OPERATOR_LESS_OR_EQUAL\x10\x04\x12\x1e\n" +
 	"\x1aPARTITION_OPERATOR_GREATER\x10\x05\x12'\n" +
-	"#PARTITION_OPERATOR_GREATER_OR_EQUAL\x10\x06*\xab\x01\n" +
+	"#PARTITION_OPERATOR_GREATER_OR_EQUAL\x10\x06*\xc7\x01\n" +
 	"\aAbility\x12\x17\n" +
 	"\x13ABILITY_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rABILITY_ALTER\x10\x01\x12\x0f\n" +
@@ -2477,7 +2492,8 @@ const file_metasrv_v1_table_proto_rawDesc = "" +
 	"\x13ABILITY_REPARTITION\x10\x03\x12\x14\n" +
 	"\x10ABILITY_TRUNCATE\x10\x04\x12\x1b\n" +
 	"\x17ABILITY_EXPRESSION_RULE\x10\x05\x12\x17\n" +
-	"\x13ABILITY_MIN_IN_SYNC\x10\x06*\xa9\x01\n" +
+	"\x13ABILITY_MIN_IN_SYNC\x10\x06\x12\x1a\n" +
+	"\x16ABILITY_SHARED_STORAGE\x10\a*\xa9\x01\n" +
 	"\n" +
 	"TableState\x12\x1b\n" +
 	"\x17TABLE_STATE_UNSPECIFIED\x10\x00\x12\x18\n" +

@@ -162,6 +162,8 @@ type TableRecord struct {
 	ReplicaSchemaVersion uint64 `protobuf:"varint,20,opt,name=replica_schema_version,json=replicaSchemaVersion,proto3" json:"replica_schema_version,omitempty"`
 	// The schema that the datanodes have, while they don't follow an AlterTable. Since version 4.
 	ReplicaSchema *v1.TableSchema `protobuf:"bytes,21,opt,name=replica_schema,json=replicaSchema,proto3" json:"replica_schema,omitempty"`
+	// The store with the table's data, or 0. Since version 5.
+	SharedStoreId uint64 `protobuf:"varint,22,opt,name=shared_store_id,json=sharedStoreId,proto3" json:"shared_store_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -299,6 +301,13 @@ func (x *TableRecord) GetReplicaSchema() *v1.TableSchema {
 		return x.ReplicaSchema
 	}
 	return nil
+}
+
+func (x *TableRecord) GetSharedStoreId() uint64 {
+	if x != nil {
+		return x.SharedStoreId
+	}
+	return 0
 }
 
 // CreateCatalog adds a catalog.
@@ -738,7 +747,7 @@ const file_metasrv_storage_v1_catalog_proto_rawDesc = "" +
 	"\fcatalog_name\x18\x01 \x01(\tR\vcatalogName\x12\x1f\n" +
 	"\vschema_name\x18\x02 \x01(\tR\n" +
 	"schemaName\x12\"\n" +
-	"\rcreated_at_ms\x18\x03 \x01(\x03R\vcreatedAtMs\"\xa3\x05\n" +
+	"\rcreated_at_ms\x18\x03 \x01(\x03R\vcreatedAtMs\"\xcb\x05\n" +
 	"\vTableRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12)\n" +
 	"\x04name\x18\x02 \x01(\v2\x15.metasrv.v1.TableNameR\x04name\x12,\n" +
@@ -756,7 +765,8 @@ const file_metasrv_storage_v1_catalog_proto_rawDesc = "" +
 	"\tretention\x18\x1e \x01(\v2\x15.metasrv.v1.RetentionR\tretention\x122\n" +
 	"\x15retention_deadline_ms\x18\x1f \x01(\x04R\x13retentionDeadlineMs\x124\n" +
 	"\x16replica_schema_version\x18\x14 \x01(\x04R\x14replicaSchemaVersion\x12>\n" +
-	"\x0ereplica_schema\x18\x15 \x01(\v2\x17.metasrv.v1.TableSchemaR\rreplicaSchema\"i\n" +
+	"\x0ereplica_schema\x18\x15 \x01(\v2\x17.metasrv.v1.TableSchemaR\rreplicaSchema\x12&\n" +
+	"\x0fshared_store_id\x18\x16 \x01(\x04R\rsharedStoreId\"i\n" +
 	"\rCreateCatalog\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\"\n" +
 	"\rif_not_exists\x18\x02 \x01(\bR\vifNotExists\x12 \n" +

@@ -159,8 +159,10 @@ type RouteRecord struct {
 	// cluster's default. Both since cluster version 5.
 	MinInSyncReplicas   uint32 `protobuf:"varint,11,opt,name=min_in_sync_replicas,json=minInSyncReplicas,proto3" json:"min_in_sync_replicas,omitempty"`
 	MinInSyncIsExplicit bool   `protobuf:"varint,12,opt,name=min_in_sync_is_explicit,json=minInSyncIsExplicit,proto3" json:"min_in_sync_is_explicit,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// For STORAGE_KIND_SHARED: a copy of TableRecord.shared_store_id. Since cluster version 5.
+	SharedStoreId uint64 `protobuf:"varint,13,opt,name=shared_store_id,json=sharedStoreId,proto3" json:"shared_store_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RouteRecord) Reset() {
@@ -261,6 +263,13 @@ func (x *RouteRecord) GetMinInSyncIsExplicit() bool {
 		return x.MinInSyncIsExplicit
 	}
 	return false
+}
+
+func (x *RouteRecord) GetSharedStoreId() uint64 {
+	if x != nil {
+		return x.SharedStoreId
+	}
+	return 0
 }
 
 // RegionRecord is a region with its replicas.
@@ -525,8 +534,10 @@ type CreateTable struct {
 	UncleanFailover bool   `protobuf:"varint,11,opt,name=unclean_failover,json=uncleanFailover,proto3" json:"unclean_failover,omitempty"`
 	// 0: the cluster's default. Since version 5.
 	MinInSyncReplicas uint32 `protobuf:"varint,12,opt,name=min_in_sync_replicas,json=minInSyncReplicas,proto3" json:"min_in_sync_replicas,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The store for the table's data, or 0 for the disks of the datanodes. Since version 5.
+	SharedStoreId uint64 `protobuf:"varint,13,opt,name=shared_store_id,json=sharedStoreId,proto3" json:"shared_store_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CreateTable) Reset() {
@@ -639,6 +650,13 @@ func (x *CreateTable) GetUncleanFailover() bool {
 func (x *CreateTable) GetMinInSyncReplicas() uint32 {
 	if x != nil {
 		return x.MinInSyncReplicas
+	}
+	return 0
+}
+
+func (x *CreateTable) GetSharedStoreId() uint64 {
+	if x != nil {
+		return x.SharedStoreId
 	}
 	return 0
 }
@@ -1165,9 +1183,12 @@ type ConfirmDropped struct {
 	Replicas    []*DroppedReplica `protobuf:"bytes,3,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	// The confirmations of several nodes, instead of the fields above. A node that is gone or has
 	// another incarnation is ignored. Since command version 4.
-	Nodes         []*NodeDrops `protobuf:"bytes,4,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Nodes []*NodeDrops `protobuf:"bytes,4,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	// Tables whose objects a datanode has deleted from their shared store. The records of such a table
+	// are removed by this field alone. Since command version 5.
+	PurgedTableIds []uint64 `protobuf:"varint,5,rep,packed,name=purged_table_ids,json=purgedTableIds,proto3" json:"purged_table_ids,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ConfirmDropped) Reset() {
@@ -1224,6 +1245,13 @@ func (x *ConfirmDropped) GetReplicas() []*DroppedReplica {
 func (x *ConfirmDropped) GetNodes() []*NodeDrops {
 	if x != nil {
 		return x.Nodes
+	}
+	return nil
+}
+
+func (x *ConfirmDropped) GetPurgedTableIds() []uint64 {
+	if x != nil {
+		return x.PurgedTableIds
 	}
 	return nil
 }
@@ -1350,6 +1378,7 @@ type RegionChange struct {
 	//	*RegionChange_RemoveReplica
 	//	*RegionChange_AnnounceAddresses
 	//	*RegionChange_Recreate
+	//	*RegionChange_Reassign
 	Change        isRegionChange_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1476,6 +1505,15 @@ func (x *RegionChange) GetRecreate() *AddReplica {
 	return nil
 }
 
+func (x *RegionChange) GetReassign() *AddReplica {
+	if x != nil {
+		if x, ok := x.Change.(*RegionChange_Reassign); ok {
+			return x.Reassign
+		}
+	}
+	return nil
+}
+
 type isRegionChange_Change interface {
 	isRegionChange_Change()
 }
@@ -1510,6 +1548,12 @@ type RegionChange_Recreate struct {
 	Recreate *AddReplica `protobuf:"bytes,10,opt,name=recreate,proto3,oneof"`
 }
 
+type RegionChange_Reassign struct {
+	// Gives a region in a shared store to a node, which may be its owner already. The region gets a
+	// new replica and a new leader_epoch, and a demotion ends. Since version 5.
+	Reassign *AddReplica `protobuf:"bytes,11,opt,name=reassign,proto3,oneof"`
+}
+
 func (*RegionChange_Elect) isRegionChange_Change() {}
 
 func (*RegionChange_BeginDemotion) isRegionChange_Change() {}
@@ -1523,6 +1567,8 @@ func (*RegionChange_RemoveReplica) isRegionChange_Change() {}
 func (*RegionChange_AnnounceAddresses) isRegionChange_Change() {}
 
 func (*RegionChange_Recreate) isRegionChange_Change() {}
+
+func (*RegionChange_Reassign) isRegionChange_Change() {}
 
 // AnnounceAddresses only raises the conf_version. So the replicas get the configuration again, with
 // the current addresses of their nodes.
@@ -2394,7 +2440,7 @@ var File_metasrv_storage_v1_router_proto protoreflect.FileDescriptor
 
 const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\n" +
-	"\x1fmetasrv/storage/v1/router.proto\x12\x12metasrv.storage.v1\x1a metasrv/storage/v1/catalog.proto\x1a\x1emetasrv/storage/v1/entry.proto\x1a\x15metasrv/v1/fork.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x16metasrv/v1/table.proto\"\xdc\x03\n" +
+	"\x1fmetasrv/storage/v1/router.proto\x12\x12metasrv.storage.v1\x1a metasrv/storage/v1/catalog.proto\x1a\x1emetasrv/storage/v1/entry.proto\x1a\x15metasrv/v1/fork.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x16metasrv/v1/table.proto\"\x84\x04\n" +
 	"\vRouteRecord\x12\x19\n" +
 	"\btable_id\x18\x01 \x01(\x04R\atableId\x12#\n" +
 	"\rroute_version\x18\x02 \x01(\x04R\frouteVersion\x12:\n" +
@@ -2406,7 +2452,8 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\x12next_region_number\x18\n" +
 	" \x01(\rR\x10nextRegionNumber\x12/\n" +
 	"\x14min_in_sync_replicas\x18\v \x01(\rR\x11minInSyncReplicas\x124\n" +
-	"\x17min_in_sync_is_explicit\x18\f \x01(\bR\x13minInSyncIsExplicit\"\x88\x04\n" +
+	"\x17min_in_sync_is_explicit\x18\f \x01(\bR\x13minInSyncIsExplicit\x12&\n" +
+	"\x0fshared_store_id\x18\r \x01(\x04R\rsharedStoreId\"\x88\x04\n" +
 	"\fRegionRecord\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12)\n" +
 	"\x10partition_number\x18\x02 \x01(\rR\x0fpartitionNumber\x123\n" +
@@ -2429,7 +2476,7 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\ain_sync\x18\x04 \x01(\bR\x06inSync\x12\x18\n" +
 	"\adropped\x18\x05 \x01(\bR\adropped\x12\x18\n" +
 	"\alearner\x18\x06 \x01(\bR\alearner\x12-\n" +
-	"\x12storage_generation\x18\a \x01(\x04R\x11storageGeneration\"\x90\x04\n" +
+	"\x12storage_generation\x18\a \x01(\x04R\x11storageGeneration\"\xb8\x04\n" +
 	"\vCreateTable\x12)\n" +
 	"\x04name\x18\x01 \x01(\v2\x15.metasrv.v1.TableNameR\x04name\x12/\n" +
 	"\x06schema\x18\x02 \x01(\v2\x17.metasrv.v1.TableSchemaR\x06schema\x12@\n" +
@@ -2445,7 +2492,8 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\breplicas\x18\n" +
 	" \x01(\rR\breplicas\x12)\n" +
 	"\x10unclean_failover\x18\v \x01(\bR\x0funcleanFailover\x12/\n" +
-	"\x14min_in_sync_replicas\x18\f \x01(\rR\x11minInSyncReplicas\"\x84\x01\n" +
+	"\x14min_in_sync_replicas\x18\f \x01(\rR\x11minInSyncReplicas\x12&\n" +
+	"\x0fshared_store_id\x18\r \x01(\x04R\rsharedStoreId\"\x84\x01\n" +
 	"\rPlannedRegion\x123\n" +
 	"\tpartition\x18\x01 \x01(\v2\x15.metasrv.v1.PartitionR\tpartition\x12>\n" +
 	"\breplicas\x18\x02 \x03(\v2\".metasrv.storage.v1.PlannedReplicaR\breplicas\"K\n" +
@@ -2485,18 +2533,19 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\v2\x15.metasrv.v1.TableNameR\x04name\x12\x19\n" +
 	"\btable_id\x18\x02 \x01(\x04R\atableId\x12\x1d\n" +
 	"\n" +
-	"if_expired\x18\x03 \x01(\bR\tifExpired\"\xc0\x01\n" +
+	"if_expired\x18\x03 \x01(\bR\tifExpired\"\xea\x01\n" +
 	"\x0eConfirmDropped\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12>\n" +
 	"\breplicas\x18\x03 \x03(\v2\".metasrv.storage.v1.DroppedReplicaR\breplicas\x123\n" +
-	"\x05nodes\x18\x04 \x03(\v2\x1d.metasrv.storage.v1.NodeDropsR\x05nodes\"\x86\x01\n" +
+	"\x05nodes\x18\x04 \x03(\v2\x1d.metasrv.storage.v1.NodeDropsR\x05nodes\x12(\n" +
+	"\x10purged_table_ids\x18\x05 \x03(\x04R\x0epurgedTableIds\"\x86\x01\n" +
 	"\tNodeDrops\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12>\n" +
 	"\breplicas\x18\x03 \x03(\v2\".metasrv.storage.v1.DroppedReplicaR\breplicas\"K\n" +
 	"\rChangeRegions\x12:\n" +
-	"\achanges\x18\x01 \x03(\v2 .metasrv.storage.v1.RegionChangeR\achanges\"\xe7\x04\n" +
+	"\achanges\x18\x01 \x03(\v2 .metasrv.storage.v1.RegionChangeR\achanges\"\xa5\x05\n" +
 	"\fRegionChange\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12!\n" +
 	"\fleader_epoch\x18\x02 \x01(\x04R\vleaderEpoch\x12!\n" +
@@ -2509,7 +2558,8 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\x0eremove_replica\x18\b \x01(\v2!.metasrv.storage.v1.RemoveReplicaH\x00R\rremoveReplica\x12V\n" +
 	"\x12announce_addresses\x18\t \x01(\v2%.metasrv.storage.v1.AnnounceAddressesH\x00R\x11announceAddresses\x12<\n" +
 	"\brecreate\x18\n" +
-	" \x01(\v2\x1e.metasrv.storage.v1.AddReplicaH\x00R\brecreateB\b\n" +
+	" \x01(\v2\x1e.metasrv.storage.v1.AddReplicaH\x00R\brecreate\x12<\n" +
+	"\breassign\x18\v \x01(\v2\x1e.metasrv.storage.v1.AddReplicaH\x00R\breassignB\b\n" +
 	"\x06change\"\x13\n" +
 	"\x11AnnounceAddresses\"\x9f\x01\n" +
 	"\fElectReplica\x12\x1d\n" +
@@ -2670,22 +2720,23 @@ var file_metasrv_storage_v1_router_proto_depIdxs = []int32{
 	23, // 25: metasrv.storage.v1.RegionChange.remove_replica:type_name -> metasrv.storage.v1.RemoveReplica
 	18, // 26: metasrv.storage.v1.RegionChange.announce_addresses:type_name -> metasrv.storage.v1.AnnounceAddresses
 	22, // 27: metasrv.storage.v1.RegionChange.recreate:type_name -> metasrv.storage.v1.AddReplica
-	40, // 28: metasrv.storage.v1.SetInSync.fork:type_name -> metasrv.v1.Fork
-	41, // 29: metasrv.storage.v1.RegionChangeResult.refusal:type_name -> metasrv.storage.v1.Refusal
-	3,  // 30: metasrv.storage.v1.RegionChangeResult.region:type_name -> metasrv.storage.v1.RegionRecord
-	24, // 31: metasrv.storage.v1.ChangeRegionsResult.results:type_name -> metasrv.storage.v1.RegionChangeResult
-	0,  // 32: metasrv.storage.v1.Repartition.kind:type_name -> metasrv.storage.v1.RepartitionKind
-	42, // 33: metasrv.storage.v1.Repartition.at:type_name -> metasrv.v1.RangeBound
-	1,  // 34: metasrv.storage.v1.RepartitionChange.action:type_name -> metasrv.storage.v1.RepartitionAction
-	28, // 35: metasrv.storage.v1.RepartitionChange.sources:type_name -> metasrv.storage.v1.SealedRegion
-	43, // 36: metasrv.storage.v1.TableResult.table:type_name -> metasrv.storage.v1.TableRecord
-	2,  // 37: metasrv.storage.v1.TableResult.route:type_name -> metasrv.storage.v1.RouteRecord
-	40, // 38: metasrv.storage.v1.ForksRecord.forks:type_name -> metasrv.v1.Fork
-	39, // [39:39] is the sub-list for method output_type
-	39, // [39:39] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	22, // 28: metasrv.storage.v1.RegionChange.reassign:type_name -> metasrv.storage.v1.AddReplica
+	40, // 29: metasrv.storage.v1.SetInSync.fork:type_name -> metasrv.v1.Fork
+	41, // 30: metasrv.storage.v1.RegionChangeResult.refusal:type_name -> metasrv.storage.v1.Refusal
+	3,  // 31: metasrv.storage.v1.RegionChangeResult.region:type_name -> metasrv.storage.v1.RegionRecord
+	24, // 32: metasrv.storage.v1.ChangeRegionsResult.results:type_name -> metasrv.storage.v1.RegionChangeResult
+	0,  // 33: metasrv.storage.v1.Repartition.kind:type_name -> metasrv.storage.v1.RepartitionKind
+	42, // 34: metasrv.storage.v1.Repartition.at:type_name -> metasrv.v1.RangeBound
+	1,  // 35: metasrv.storage.v1.RepartitionChange.action:type_name -> metasrv.storage.v1.RepartitionAction
+	28, // 36: metasrv.storage.v1.RepartitionChange.sources:type_name -> metasrv.storage.v1.SealedRegion
+	43, // 37: metasrv.storage.v1.TableResult.table:type_name -> metasrv.storage.v1.TableRecord
+	2,  // 38: metasrv.storage.v1.TableResult.route:type_name -> metasrv.storage.v1.RouteRecord
+	40, // 39: metasrv.storage.v1.ForksRecord.forks:type_name -> metasrv.v1.Fork
+	40, // [40:40] is the sub-list for method output_type
+	40, // [40:40] is the sub-list for method input_type
+	40, // [40:40] is the sub-list for extension type_name
+	40, // [40:40] is the sub-list for extension extendee
+	0,  // [0:40] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_storage_v1_router_proto_init() }
@@ -2703,6 +2754,7 @@ func file_metasrv_storage_v1_router_proto_init() {
 		(*RegionChange_RemoveReplica)(nil),
 		(*RegionChange_AnnounceAddresses)(nil),
 		(*RegionChange_Recreate)(nil),
+		(*RegionChange_Reassign)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -1,0 +1,39 @@
+package shared
+
+import (
+	"context"
+	"errors"
+)
+
+// Errors that a Store wraps.
+var (
+	// ErrExists means that Store.Create found an object with the key.
+	ErrExists = errors.New("object exists")
+	// ErrNotFound means that Store.Get found no object with the key.
+	ErrNotFound = errors.New("object not found")
+)
+
+// Store is an object store that all datanodes of a shared table reach. Objects never change, and
+// every call sees the calls that have returned before it. Keys consist of names separated by
+// slashes. A Store is safe for concurrent use.
+//
+// A call that fails or times out may still take effect, at any later time.
+type Store interface {
+	// Create durably stores an object, unless its key exists. Of concurrent calls for a key, at most
+	// one succeeds.
+	Create(ctx context.Context, key string, data []byte) error
+	// Get returns the content of an object.
+	Get(ctx context.Context, key string) ([]byte, error)
+	// List returns the next objects whose keys begin with prefix and are greater than after, sorted
+	// by key. It returns at least one if there is any.
+	List(ctx context.Context, prefix, after string) ([]Object, error)
+	// Delete removes objects. A missing object is no error.
+	Delete(ctx context.Context, keys []string) error
+}
+
+// Object is an entry of Store.List.
+type Object struct {
+	Key string
+	// Size is in bytes.
+	Size int64
+}
