@@ -37,3 +37,18 @@ type Object struct {
 	// Size is in bytes.
 	Size int64
 }
+
+// ListAll returns all objects whose keys begin with prefix and are greater than after, in order.
+func ListAll(ctx context.Context, store Store, prefix, after string) ([]Object, error) {
+	var all []Object
+	for {
+		page, err := store.List(ctx, prefix, after)
+		if err != nil {
+			return nil, err
+		}
+		if len(page) == 0 {
+			return all, nil
+		}
+		all, after = append(all, page...), page[len(page)-1].Key
+	}
+}
