@@ -400,7 +400,9 @@ linters:
             - github.com/metasrv/metasrv/catalog/schema
             - github.com/metasrv/metasrv/router/partition
             - github.com/metasrv/metasrv/heartbeat/digest
+            - github.com/metasrv/metasrv/internal/bucket
             - github.com/metasrv/metasrv/internal/dial
+            - github.com/metasrv/metasrv/internal/objectlog
             - github.com/metasrv/metasrv/internal/rpcspec
             - github.com/metasrv/metasrv/internal/tokentext
             - github.com/metasrv/metasrv/certs

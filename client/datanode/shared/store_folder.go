@@ -1,6 +1,7 @@
 package shared
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -157,7 +158,7 @@ func (s *folderStore) List(ctx context.Context, prefix, after string) ([]Object,
 			return err
 		case key == tempFolder, e.IsDir() && len(key) >= len(prefix) && key != "." && !strings.HasPrefix(key, prefix):
 			return fs.SkipDir
-		case !e.IsDir() && strings.HasPrefix(key, prefix) && key > after:
+		case e.Type().IsRegular() && strings.HasPrefix(key, prefix) && key > after:
 			keys = append(keys, key)
 		}
 		return ctx.Err()
@@ -175,7 +176,10 @@ func (s *folderStore) List(ctx context.Context, prefix, after string) ([]Object,
 			return nil, err
 		}
 	}
-	return page, s.checkMounted()
+	if len(page) == 0 && len(keys) > 0 && ctx.Err() == nil {
+		return s.List(ctx, prefix, after) // newer objects may have replaced the deleted ones
+	}
+	return page, cmp.Or(ctx.Err(), s.checkMounted())
 }
 
 func (s *folderStore) Delete(ctx context.Context, keys []string) error {
