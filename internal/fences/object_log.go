@@ -18,8 +18,6 @@ var objectLogChecks = []safetyCheck{
 		"l.checkEarlier(manifest.author)", "error(nil)"),
 	objectLogCheck("an opener starts over after a later checkpoint", "open.go",
 		"listErr == nil && latest == base", "err == nil || listErr == nil && latest == base"),
-	objectLogCheck("an opener notices a missing part", "open.go",
-		"if parts.err != nil && ", "if false && "),
 	objectLogCheck("fences are never deleted", "checkpoint.go",
 		" && o.Size != fenceBytes", ""),
 	objectLogCheck("a manifest is stored after all its parts", "checkpoint.go",
@@ -34,6 +32,11 @@ var objectLogChecks = []safetyCheck{
 		"position <= durable", "position <= durable+1"),
 	objectLogCheck("objects have checksums", "object.go",
 		" || binary.BigEndian.Uint32(data[end:]) != checksum(name, data[:end])", ""),
+	{
+		name:   "object log: an opener notices a missing part",
+		module: ".", file: "internal/objectlog/open.go", pkg: "./internal/objectlog", test: "TestDamageFailsTheOpening",
+		original: "if parts.err != nil && ", mutated: "if false && ",
+	},
 	{
 		name:   "object log: older manifests are deleted first",
 		module: ".", file: "internal/objectlog/checkpoint.go", pkg: "./internal/objectlog", test: "TestManifestsAreDeletedFirst",

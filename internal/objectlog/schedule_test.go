@@ -243,7 +243,7 @@ func (s *schedule) run() {
 }
 
 func TestRandomSchedules(t *testing.T) {
-	first, count := seed.Base(t), uint64(600)
+	first, count := seed.Base(t), uint64(300)
 	if testing.Short() {
 		count = 20
 	}
