@@ -280,6 +280,7 @@ linters:
           list-mode: lax
           files: ["${config-path}/backup/**", "!$test"]
           allow:
+            - github.com/metasrv/metasrv/internal/bucket
             - github.com/metasrv/metasrv/internal/shell
             - github.com/metasrv/metasrv/raftfsm/disk
             - github.com/metasrv/metasrv/raftfsm/machine

@@ -5,21 +5,18 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"path"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 
+	"github.com/metasrv/metasrv/internal/bucket"
 	"github.com/metasrv/metasrv/raftfsm/snapshot"
 )
 
 const (
-	// bucketScheme is the URL prefix of an S3-compatible backup location.
-	bucketScheme = "s3://"
 	// maxAttempts is the maximum number of attempts per S3 request.
 	maxAttempts = 3
 
@@ -35,47 +32,22 @@ const (
 // bucketStore keeps backups as objects in an S3-compatible store.
 type bucketStore struct {
 	Options
-	client   *minio.Client
-	creds    *credentials.Credentials
-	endpoint endpoint
-	bucket   string
-	// prefix is empty, or ends with a slash.
-	prefix string
+	*bucket.Bucket
 }
 
-// openBucket returns the store at a location such as s3://bucket/prefix. The endpoint, region and
-// credentials come from the standard AWS environment variables and files. It sends no request.
+// openBucket returns the store at a location such as s3://bucket/prefix. It sends no request.
 func openBucket(location string, o Options) (*bucketStore, error) {
-	name, prefix, _ := strings.Cut(strings.TrimPrefix(location, bucketScheme), "/")
-	if name == "" {
-		return nil, fmt.Errorf("%q names no bucket; write s3://BUCKET/PREFIX", location)
-	}
-	if strings.Contains(name, "@") {
-		return nil, errors.New("the location has a name or a password before the bucket; write s3://BUCKET/PREFIX, and put the credentials in AWS_* variables")
-	}
-	if prefix = strings.Trim(prefix, "/"); prefix != "" {
-		prefix += "/"
-	}
-	endpoint, err := endpointFromEnv()
+	b, err := bucket.Open(location, bucket.Options{InstanceRole: o.InstanceRole, MaxAttempts: maxAttempts})
 	if err != nil {
 		return nil, err
 	}
-	creds := newCredentials(o)
-	client, err := minio.New(endpoint.url.Host, &minio.Options{
-		Creds: creds, Secure: endpoint.url.Scheme == "https", Region: regionFromEnv(), MaxRetries: maxAttempts,
-	})
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", location, err)
-	}
-	return &bucketStore{Options: o, client: client, creds: creds, endpoint: endpoint, bucket: name, prefix: prefix}, nil
+	return &bucketStore{o, b}, nil
 }
-
-func (b *bucketStore) String() string { return bucketScheme + path.Join(b.bucket, b.prefix) }
 
 // Save verifies the snapshot, uploads it, and reads it back to check it. It uses no temporary
 // object: S3 uploads are atomic, and a versioned bucket would retain the extra copy.
 func (b *bucketStore) Save(ctx context.Context, name Name, s snapshot.Snapshot, progress func()) (Info, error) {
-	if err := b.checkConfig(ctx); err != nil {
+	if err := b.CheckConfig(ctx); err != nil {
 		return Info{}, err
 	}
 	if err := pipeSnapshot(ctx, s, progress, func(r io.Reader) error { _, err := Verify(r); return err }); err != nil {
@@ -83,11 +55,11 @@ func (b *bucketStore) Save(ctx context.Context, name Name, s snapshot.Snapshot, 
 	}
 	b.removeIncompleteUploads(ctx, name)
 	if err := pipeSnapshot(ctx, s, progress, func(r io.Reader) error { return b.put(ctx, name.String(), r, s.Size()) }); err != nil {
-		return Info{}, b.annotateError(err)
+		return Info{}, b.AnnotateError(err)
 	}
 	info, err := b.verifyUpload(ctx, name, progress)
 	if err != nil {
-		return info, errors.Join(b.annotateError(err), b.discardFailedBackup(ctx, name))
+		return info, errors.Join(b.AnnotateError(err), b.discardFailedBackup(ctx, name))
 	}
 	return info, nil
 }
@@ -111,14 +83,14 @@ func pipeSnapshot(ctx context.Context, s snapshot.Snapshot, progress func(), rea
 func (b *bucketStore) put(ctx context.Context, file string, r io.Reader, size int64) error {
 	// Skip the checksum for large uploads to Google Cloud Storage. The S3 client sends those in one
 	// request, so it would buffer the whole object to compute the checksum.
-	checksum := size <= maxBufferedBytes || !s3utils.IsGoogleEndpoint(*b.client.EndpointURL())
-	_, err := b.client.PutObject(ctx, b.bucket, b.prefix+file, r, size,
+	checksum := size <= maxBufferedBytes || !s3utils.IsGoogleEndpoint(*b.Client.EndpointURL())
+	_, err := b.Client.PutObject(ctx, b.Name, b.Prefix+file, r, size,
 		minio.PutObjectOptions{ContentType: "application/octet-stream", SendContentMd5: checksum})
 	return err
 }
 
 func (b *bucketStore) verifyUpload(ctx context.Context, name Name, progress func()) (Info, error) {
-	object, err := b.client.GetObject(ctx, b.bucket, b.prefix+name.String(), minio.GetObjectOptions{})
+	object, err := b.Client.GetObject(ctx, b.Name, b.Prefix+name.String(), minio.GetObjectOptions{})
 	if err != nil {
 		return Info{}, err
 	}
@@ -149,32 +121,32 @@ func (b *bucketStore) discardFailedBackup(ctx context.Context, name Name) error 
 // ignored, because the credentials need not permit this cleanup.
 func (b *bucketStore) removeIncompleteUploads(ctx context.Context, next Name) {
 	part := next.tempName(b.Writer)
-	for upload := range b.client.ListIncompleteUploads(ctx, b.bucket, b.prefix+namePrefix, true) {
-		file := strings.TrimPrefix(upload.Key, b.prefix)
+	for upload := range b.Client.ListIncompleteUploads(ctx, b.Name, b.Prefix+namePrefix, true) {
+		file := strings.TrimPrefix(upload.Key, b.Prefix)
 		if name, is := ParseName(file); file == part || is && name.sameCluster(next) && name.Time.Before(next.Time) {
-			_ = minio.Core{Client: b.client}.AbortMultipartUpload(ctx, b.bucket, upload.Key, upload.UploadID)
+			_ = minio.Core{Client: b.Client}.AbortMultipartUpload(ctx, b.Name, upload.Key, upload.UploadID)
 		}
 	}
 	// Check that the object exists before deleting it. In a versioned bucket, even deleting a
 	// missing object would add a delete marker.
-	if _, err := b.client.StatObject(ctx, b.bucket, b.prefix+part, minio.StatObjectOptions{}); err == nil {
+	if _, err := b.Client.StatObject(ctx, b.Name, b.Prefix+part, minio.StatObjectOptions{}); err == nil {
 		_ = b.remove(ctx, part)
 	}
 }
 
 func (b *bucketStore) List(ctx context.Context) ([]File, error) {
-	if err := b.checkConfig(ctx); err != nil {
+	if err := b.CheckConfig(ctx); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // stops the listing on an early return
 	var files []File
 	failed := map[Name]bool{}
-	for object := range b.client.ListObjects(ctx, b.bucket, minio.ListObjectsOptions{Prefix: b.prefix + namePrefix}) {
+	for object := range b.Client.ListObjects(ctx, b.Name, minio.ListObjectsOptions{Prefix: b.Prefix + namePrefix}) {
 		if object.Err != nil {
-			return nil, b.annotateError(object.Err)
+			return nil, b.AnnotateError(object.Err)
 		}
-		file, isMarker := strings.CutSuffix(strings.TrimPrefix(object.Key, b.prefix), failedSuffix)
+		file, isMarker := strings.CutSuffix(strings.TrimPrefix(object.Key, b.Prefix), failedSuffix)
 		switch name, is := ParseName(file); {
 		case is && isMarker:
 			failed[name] = true
@@ -195,18 +167,18 @@ func (b *bucketStore) Open(ctx context.Context, name Name) (io.ReadCloser, error
 }
 
 func (b *bucketStore) open(ctx context.Context, file string) (io.ReadCloser, error) {
-	if err := b.checkConfig(ctx); err != nil {
+	if err := b.CheckConfig(ctx); err != nil {
 		return nil, err
 	}
 	ctx, abort := context.WithCancel(ctx)
-	object, err := b.client.GetObject(ctx, b.bucket, b.prefix+file, minio.GetObjectOptions{})
+	object, err := b.Client.GetObject(ctx, b.Name, b.Prefix+file, minio.GetObjectOptions{})
 	if err != nil {
 		abort()
-		return nil, b.annotateError(err)
+		return nil, b.AnnotateError(err)
 	}
 	d := download{object: object, timeout: readTimeout, abort: abort}
 	if _, err := object.Stat(); err != nil {
-		return nil, errors.Join(b.annotateError(err), d.Close())
+		return nil, errors.Join(b.AnnotateError(err), d.Close())
 	}
 	return d, nil
 }
@@ -214,31 +186,12 @@ func (b *bucketStore) open(ctx context.Context, file string) (io.ReadCloser, err
 // Remove deletes a backup. A missing object is not an error. In a versioned bucket it only adds a
 // delete marker, and the lifecycle rules decide when the data is removed.
 func (b *bucketStore) Remove(ctx context.Context, name Name) error {
-	if err := b.checkConfig(ctx); err != nil {
+	if err := b.CheckConfig(ctx); err != nil {
 		return err
 	}
-	return b.annotateError(b.remove(ctx, name.String()))
+	return b.AnnotateError(b.remove(ctx, name.String()))
 }
 
 func (b *bucketStore) remove(ctx context.Context, file string) error {
-	return b.client.RemoveObject(ctx, b.bucket, b.prefix+file, minio.RemoveObjectOptions{})
-}
-
-// annotateError adds the location and advice for the operator to an error.
-func (b *bucketStore) annotateError(err error) error {
-	if err == nil {
-		return nil
-	}
-	endpoint := b.client.EndpointURL()
-	switch minio.ToErrorResponse(err).Code {
-	case minio.NoSuchBucket:
-		return fmt.Errorf("%s at %s: %w: create the bucket, or correct its name", b, endpoint, err)
-	case minio.InvalidAccessKeyID:
-		return fmt.Errorf("%s at %s: the store does not know the access key: correct AWS_ACCESS_KEY_ID, or the file of credentials: %w", b, endpoint, err)
-	case minio.SignatureDoesNotMatch:
-		return fmt.Errorf("%s at %s: the secret key is wrong: correct AWS_SECRET_ACCESS_KEY, or the file of credentials: %w", b, endpoint, err)
-	case minio.AccessDenied:
-		return fmt.Errorf("%s at %s: %w: give these credentials the right to list, read, write and delete there", b, endpoint, err)
-	}
-	return fmt.Errorf("%s at %s: %w", b, endpoint, err)
+	return b.Client.RemoveObject(ctx, b.Name, b.Prefix+file, minio.RemoveObjectOptions{})
 }

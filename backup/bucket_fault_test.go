@@ -12,6 +12,8 @@ import (
 
 	"github.com/johannesboyne/gofakes3"
 	"github.com/minio/minio-go/v7"
+
+	"github.com/metasrv/metasrv/internal/bucket/buckettest"
 )
 
 func openBucketOf(t *testing.T) *bucketStore {
@@ -27,9 +29,9 @@ func isCopy(r *http.Request) bool { return r.Header.Get("X-Amz-Copy-Source") != 
 
 // Another member becomes the metasrv leader while a backup is checked.
 func TestInterruptedBackupLeavesNothing(t *testing.T) {
-	fake, backend := newS3(t)
+	fake, backend := buckettest.NewS3(t)
 	ctx, cancel := context.WithCancel(t.Context())
-	startS3(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	buckettest.Start(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet && strings.HasSuffix(r.URL.Path, nameSuffix) {
 			cancel()
 			<-r.Context().Done() // a response could overtake the cancellation
@@ -50,11 +52,11 @@ func TestInterruptedBackupLeavesNothing(t *testing.T) {
 // The member was killed during an upload. Its parts would take space forever, and no list of
 // objects has them.
 func TestAbandonedUploadIsRemoved(t *testing.T) {
-	fake, _ := newS3(t)
-	startS3(t, fake)
+	fake, _ := buckettest.NewS3(t)
+	buckettest.Start(t, fake)
 	store := openBucketOf(t)
 	name := Name{ClusterID: testCluster, Time: time.Unix(1_800_000_000, 0).UTC(), Revision: 5}
-	core := minio.Core{Client: store.client}
+	core := minio.Core{Client: store.Client}
 	later, foreign := name, nameAt(4)
 	later.Time, foreign.Incarnation = name.Time.Add(time.Second), 1
 	want := []string{foreign.String(), later.String(), name.tempName("m2")}
@@ -67,7 +69,7 @@ func TestAbandonedUploadIsRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	var left []string
-	for upload := range store.client.ListIncompleteUploads(t.Context(), "backups", "prod/", true) {
+	for upload := range store.Client.ListIncompleteUploads(t.Context(), "backups", "prod/", true) {
 		left = append(left, strings.TrimPrefix(upload.Key, "prod/"))
 	}
 	if !slices.Equal(left, want) {
@@ -77,8 +79,8 @@ func TestAbandonedUploadIsRemoved(t *testing.T) {
 
 // A store lists 1,000 objects at a time.
 func TestLongListOfABucket(t *testing.T) {
-	fake, backend := newS3(t)
-	startS3(t, fake)
+	fake, backend := buckettest.NewS3(t)
+	buckettest.Start(t, fake)
 	const count = 1100
 	for i := range uint64(count) {
 		name := Name{ClusterID: testCluster, Time: time.Unix(1_800_000_000+int64(i), 0), Revision: i}

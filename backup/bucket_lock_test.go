@@ -14,6 +14,7 @@ import (
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
 
+	"github.com/metasrv/metasrv/internal/bucket/buckettest"
 	"github.com/metasrv/metasrv/raftfsm/snapshot"
 )
 
@@ -32,7 +33,7 @@ func refuse(w http.ResponseWriter, r *http.Request, status int, code string) {
 // an upload without a checksum. It grants no permission for versions or incomplete uploads.
 func newLockedS3(t *testing.T) (http.Handler, *s3mem.Backend) {
 	t.Helper()
-	fake, backend := newS3(t)
+	fake, backend := buckettest.NewS3(t)
 	if err := backend.SetVersioningConfiguration("backups", gofakes3.VersioningConfiguration{Status: gofakes3.VersioningEnabled}); err != nil {
 		t.Fatal(err)
 	}
@@ -92,7 +93,7 @@ func TestLockedBucketKeepsOneVersion(t *testing.T) {
 		t.Run(kind, func(t *testing.T) {
 			fake, backend := newLockedS3(t)
 			var throttled atomic.Bool
-			startS3(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			buckettest.Start(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				if r.Method == http.MethodPut && !throttled.Swap(true) {
 					refuse(w, r, http.StatusServiceUnavailable, "SlowDown")
 					return
@@ -130,7 +131,7 @@ func TestDamagedBackupIsNotListed(t *testing.T) {
 		t.Run(kind, func(t *testing.T) {
 			fake, backend := newLockedS3(t)
 			var damaged atomic.Bool
-			startS3(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			buckettest.Start(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				if r.Method == http.MethodGet && strings.HasSuffix(r.URL.Path, nameAt(6).String()) && !damaged.Swap(true) {
 					putObject(t, backend, nameAt(6).String())
 				}
@@ -153,7 +154,7 @@ func TestDamagedBackupIsNotListed(t *testing.T) {
 // A killed member of an earlier release may have left a temporary object.
 func TestTemporaryObjectIsRemovedOnce(t *testing.T) {
 	fake, backend := newLockedS3(t)
-	startS3(t, fake)
+	buckettest.Start(t, fake)
 	own, other := nameAt(5).tempName("m1"), nameAt(5).tempName("m2")
 	putObject(t, backend, own)
 	putObject(t, backend, other)

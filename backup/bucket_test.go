@@ -3,52 +3,17 @@ package backup
 import (
 	"errors"
 	"net/http"
-	"net/http/httptest"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/johannesboyne/gofakes3"
-	"github.com/johannesboyne/gofakes3/backend/s3mem"
-
+	"github.com/metasrv/metasrv/internal/bucket/buckettest"
 	"github.com/metasrv/metasrv/raftfsm/snapshot"
 )
 
-// newS3 returns an S3-compatible server with the bucket "backups".
-func newS3(t *testing.T) (http.Handler, *s3mem.Backend) {
-	t.Helper()
-	backend := s3mem.New()
-	if err := backend.CreateBucket("backups"); err != nil {
-		t.Fatal(err)
-	}
-	return gofakes3.New(backend, gofakes3.WithLogger(gofakes3.DiscardLog())).Server(), backend
-}
-
-// startS3 starts a server on loopback. The environment names it.
-func startS3(t *testing.T, h http.Handler) {
-	t.Helper()
-	server := httptest.NewServer(h)
-	t.Cleanup(server.Close)
-	setS3(t, server.URL)
-}
-
-// setS3 names a server in the environment, and hides the credentials of the user.
-func setS3(t *testing.T, address string) {
-	t.Helper()
-	confineTo(t, address)
-	none := filepath.Join(t.TempDir(), "none")
-	for name, value := range map[string]string{
-		"AWS_ENDPOINT_URL_S3": address, "AWS_REGION": "us-east-1", "AWS_ACCESS_KEY_ID": "key", "AWS_SECRET_ACCESS_KEY": "secret",
-		"AWS_ACCESS_KEY": "", "AWS_SECRET_KEY": "", "AWS_PROFILE": "", "AWS_CONFIG_FILE": none, "AWS_SHARED_CREDENTIALS_FILE": none,
-	} {
-		t.Setenv(name, value)
-	}
-}
-
 func TestBucket(t *testing.T) {
-	fake, _ := newS3(t)
-	startS3(t, fake)
+	fake, _ := buckettest.NewS3(t)
+	buckettest.Start(t, fake)
 	const location = "s3://backups/prod/one"
 	store, err := Open(location+"/", Options{Writer: "m1"})
 	if err != nil {
@@ -96,8 +61,8 @@ func TestBucket(t *testing.T) {
 
 // Faults of a bucket name what the operator can do.
 func TestFaultsOfABucket(t *testing.T) {
-	fake, _ := newS3(t)
-	startS3(t, fake)
+	fake, _ := buckettest.NewS3(t)
+	buckettest.Start(t, fake)
 	list := func(location string) error {
 		store, err := Open(location, Options{})
 		if err != nil {
@@ -128,7 +93,7 @@ func TestRefusalsOfAStore(t *testing.T) {
 		"AccessDenied":          "the right to list",
 	} {
 		t.Run(code, func(t *testing.T) {
-			startS3(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			buckettest.Start(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 				w.WriteHeader(http.StatusForbidden)
 				_, _ = w.Write([]byte("<Error><Code>" + code + "</Code><Message>Refused.</Message></Error>"))
 			}))
@@ -140,5 +105,17 @@ func TestRefusalsOfAStore(t *testing.T) {
 				t.Errorf("%v, want …%s…", err, want)
 			}
 		})
+	}
+}
+
+func TestInstanceRoleIsAnOption(t *testing.T) {
+	fake, _ := buckettest.NewS3(t)
+	buckettest.Start(t, fake)
+	t.Setenv("AWS_ACCESS_KEY_ID", "")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "")
+	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
+	for allowed, want := range map[bool]string{false: "there are no credentials", true: "the instance's role can't be used"} {
+		_, err := Options{InstanceRole: &allowed}.ResolveBackupPath(t.Context(), "s3://backups")
+		wantError(t, err, want)
 	}
 }

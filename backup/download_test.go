@@ -6,10 +6,12 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/metasrv/metasrv/internal/bucket/buckettest"
 )
 
 func TestStalledDownloadFails(t *testing.T) {
-	startS3(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	buckettest.Start(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Length", "100")
 		w.Header().Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat))
 		if r.Method == http.MethodGet {

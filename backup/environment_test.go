@@ -4,6 +4,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/metasrv/metasrv/internal/bucket/buckettest"
 )
 
 // wantError checks that err has a text and no secret. An empty text stands for no error.
@@ -15,8 +17,8 @@ func wantError(t *testing.T, err error, want string) {
 }
 
 func TestEndpoints(t *testing.T) {
-	fake, _ := newS3(t)
-	startS3(t, fake)
+	fake, _ := buckettest.NewS3(t)
+	buckettest.Start(t, fake)
 	host := strings.TrimPrefix(os.Getenv("AWS_ENDPOINT_URL_S3"), "http://")
 	t.Setenv("AWS_ENDPOINT_URL_S3", "")
 	for _, variable := range []string{"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"} {
@@ -69,8 +71,8 @@ func TestCredentials(t *testing.T) {
 		"only the secret":         {secret: "hunter2", want: "are needed together"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			fake, _ := newS3(t)
-			startS3(t, fake)
+			fake, _ := buckettest.NewS3(t)
+			buckettest.Start(t, fake)
 			t.Chdir(t.TempDir())
 			for variable, value := range map[string]string{
 				"AWS_ACCESS_KEY_ID": test.id, "AWS_SECRET_ACCESS_KEY": test.secret, "AWS_PROFILE": test.profile,

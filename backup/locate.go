@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/metasrv/metasrv/internal/bucket"
 	"github.com/metasrv/metasrv/internal/shell"
 	"github.com/metasrv/metasrv/raftfsm/snapshot"
 )
@@ -31,7 +32,7 @@ func Open(location string, o Options) (Store, error) {
 }
 
 // IsRemote reports whether location is an s3:// URL.
-func IsRemote(location string) bool { return strings.HasPrefix(location, bucketScheme) }
+func IsRemote(location string) bool { return strings.HasPrefix(location, bucket.Scheme) }
 
 // OpenFile opens the backup at a local path or an s3:// URL. The file need not follow the naming
 // scheme of Name.

@@ -119,5 +119,5 @@ func (b *bucketStore) readMarker(ctx context.Context, file string) ([]byte, erro
 }
 
 func (b *bucketStore) writeMarker(ctx context.Context, file string, content []byte) error {
-	return b.annotateError(b.put(ctx, file, bytes.NewReader(content), int64(len(content))))
+	return b.AnnotateError(b.put(ctx, file, bytes.NewReader(content), int64(len(content))))
 }

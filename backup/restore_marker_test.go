@@ -3,11 +3,13 @@ package backup
 import (
 	"errors"
 	"testing"
+
+	"github.com/metasrv/metasrv/internal/bucket/buckettest"
 )
 
 func TestRestoreMarker(t *testing.T) {
-	fake, _ := newS3(t)
-	startS3(t, fake)
+	fake, _ := buckettest.NewS3(t)
+	buckettest.Start(t, fake)
 	folder := t.TempDir()
 	for source, sameSource := range map[string]string{
 		folder: folder + "/", "s3://backups/prod": "s3://backups/prod/", "s3://backups/prod/a.snap": "s3://backups/prod/a.snap",

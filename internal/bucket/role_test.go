@@ -1,8 +1,7 @@
-package backup
+package bucket
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -17,36 +16,9 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"github.com/metasrv/metasrv/internal/bucket/buckettest"
 )
-
-// setDialer replaces all transports of the S3 library by one that has no proxy, and uses dial.
-func setDialer(t *testing.T, dial func(ctx context.Context, network, addr string) (net.Conn, error)) {
-	ofLibrary, standard := minio.DefaultTransport, http.DefaultTransport
-	t.Cleanup(func() { minio.DefaultTransport, http.DefaultTransport = ofLibrary, standard })
-	http.DefaultTransport = &http.Transport{DialContext: dial}
-	minio.DefaultTransport = func(bool) (*http.Transport, error) {
-		return &http.Transport{DialContext: dial, DisableCompression: true}, nil
-	}
-}
-
-// confineTo hides the roles of the user, and refuses all addresses except the mock at url.
-func confineTo(t *testing.T, url string) {
-	for _, name := range []string{
-		webIdentityEnvVar, relativeURIEnvVar, fullURIEnvVar, instanceRoleEnvVar, "AWS_ROLE_ARN", "AWS_ENDPOINT_URL", "AWS_EC2_METADATA_DISABLED",
-		"AWS_CONTAINER_AUTHORIZATION_TOKEN", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
-	} {
-		t.Setenv(name, "")
-	}
-	t.Setenv("AWS_ENDPOINT_URL_STS", url+"/sts")
-	t.Setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", url+"/")
-	setDialer(t, func(ctx context.Context, network, addr string) (net.Conn, error) {
-		if "http://"+addr != url {
-			t.Errorf("refused to dial %s", addr)
-			return nil, errors.New("not the address of the mock")
-		}
-		return (&net.Dialer{}).DialContext(ctx, network, addr)
-	})
-}
 
 // mockCloud serves S3 and all services for credentials. An access key repeats the caller's token.
 type mockCloud struct {
@@ -66,7 +38,7 @@ func startCloud(t *testing.T, env string) *mockCloud {
 	const asXML = `<AssumeRoleWithWebIdentityResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/"><AssumeRoleWithWebIdentityResult><Credentials>
 		<AccessKeyId>%s</AccessKeyId><SecretAccessKey>s</SecretAccessKey><SessionToken>session</SessionToken><Expiration>%s</Expiration>
 		</Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>`
-	s3, _ := newS3(t)
+	s3, _ := buckettest.NewS3(t)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		issue := func(format, key string) {
 			c.issued.Add(1)
@@ -99,7 +71,7 @@ func startCloud(t *testing.T, env string) *mockCloud {
 	}))
 	t.Cleanup(server.Close)
 	c.url = server.URL
-	setS3(t, c.url)
+	buckettest.SetEnv(t, c.url)
 	for variable := range strings.FieldsSeq("AWS_ACCESS_KEY_ID= AWS_SECRET_ACCESS_KEY= " + env) {
 		name, value, _ := strings.Cut(variable, "=")
 		t.Setenv(name, strings.NewReplacer("URL", c.url, "FILE", c.tokenFile).Replace(value))
@@ -121,6 +93,19 @@ const (
 	withInstance    = instanceRoleEnvVar + "=true "
 )
 
+// upload checks the configuration, and stores an object.
+func upload(t *testing.T, o Options) error {
+	b, err := Open("s3://backups", o)
+	if err != nil {
+		return err
+	}
+	if err := b.CheckConfig(t.Context()); err != nil {
+		return err
+	}
+	_, err = b.Client.PutObject(t.Context(), b.Name, "a", strings.NewReader("a"), 1, minio.PutObjectOptions{})
+	return err
+}
+
 func TestRolesSignRequests(t *testing.T) {
 	for name, test := range map[string]struct {
 		env, key string
@@ -137,11 +122,7 @@ func TestRolesSignRequests(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			cloud := startCloud(t, test.env)
-			store, err := Open("s3://backups", Options{InstanceRole: test.flag})
-			if err != nil {
-				t.Fatal(err)
-			}
-			if _, err := store.Save(t.Context(), Name{ClusterID: testCluster, Time: time.Now(), Revision: 5}, stateAt(5), nil); err != nil {
+			if err := upload(t, Options{InstanceRole: test.flag}); err != nil {
 				t.Fatal(err)
 			}
 			if got := *cloud.signature.Load(); !strings.Contains(got, "Credential="+test.key+"/") || !strings.HasSuffix(got, " session") {
@@ -175,7 +156,7 @@ func TestRoleErrors(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			cloud := startCloud(t, test.env)
-			_, err := Options{InstanceRole: test.flag}.ResolveBackupPath(t.Context(), "s3://backups")
+			err := upload(t, Options{InstanceRole: test.flag})
 			if err == nil || !strings.Contains(err.Error(), test.want) {
 				t.Errorf("got %v, want %q", err, test.want)
 			}
@@ -241,12 +222,12 @@ func TestSilentRoleTimesOut(t *testing.T) {
 	for _, env := range []string{withWebIdentity, withPodIdentity, withInstance} {
 		startCloud(t, env)
 		synctest.Test(t, func(t *testing.T) {
-			setDialer(t, func(context.Context, string, string) (net.Conn, error) {
+			buckettest.SetDialer(t, func(context.Context, string, string) (net.Conn, error) {
 				unread, _ := net.Pipe()
 				return unread, nil
 			})
 			began := time.Now()
-			_, err := ResolveBackupPath(t.Context(), "s3://backups")
+			err := upload(t, Options{})
 			if err == nil || !strings.Contains(err.Error(), "no response within 10s") || time.Since(began) != roleTimeout {
 				t.Errorf("%s: after %s: %v", env, time.Since(began), err)
 			}

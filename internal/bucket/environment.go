@@ -1,4 +1,4 @@
-package backup
+package bucket
 
 import (
 	"cmp"
@@ -62,14 +62,13 @@ func (e endpoint) validate(bucket string) error {
 	return nil
 }
 
-// checkConfig validates the endpoint and checks that credentials are set. It runs before each
-// operation, not when the store is opened, so a misconfigured bucket doesn't keep a member from
-// starting.
-func (b *bucketStore) checkConfig(ctx context.Context) error {
-	if err := b.endpoint.validate(b.bucket); err != nil {
+// CheckConfig validates the endpoint and checks that credentials are set. Call it before each
+// operation. Open doesn't, so that a misconfigured bucket doesn't keep a member from starting.
+func (b *Bucket) CheckConfig(ctx context.Context) error {
+	if err := b.endpoint.validate(b.Name); err != nil {
 		return err
 	}
-	request := b.client.CredContext()
+	request := b.Client.CredContext()
 	request.Context = ctx
 	c, err := b.creds.GetWithContext(request)
 	switch profile := os.Getenv("AWS_PROFILE"); {
