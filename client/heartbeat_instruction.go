@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -102,6 +103,8 @@ func (w *instructionWorker) add(payload []byte, backlog bool) {
 	region, _ := instructionTarget(instruction)
 	if set := instruction.GetSetSchema(); set != nil {
 		region = set.GetTableId() // a queue for each table: no region has so low an id
+	} else if open := instruction.GetOpenSharedRegions(); open != nil {
+		region = open.GetTable().GetId()
 	}
 	before, busy := w.waiting[region]
 	before = slices.DeleteFunc(before, func(old queuedInstruction) bool {
@@ -261,15 +264,26 @@ func (w *instructionWorker) execute(ctx context.Context, instruction *metasrvpb.
 	if ctx.Err() != nil {
 		return false
 	}
-	if w.failures.shouldLog(replica, err.Error(), time.Now()) {
+	if open := instruction.GetOpenSharedRegions(); open != nil {
+		w.replyToOpenShared(open, err)
+		return false
+	}
+	w.reply(region, replica, err)
+	return false
+}
+
+// reply queues the failure of an instruction for the next heartbeat, and reports whether it is new.
+func (w *instructionWorker) reply(region, replica uint64, err error) (isNew bool) {
+	t := w.task
+	if isNew = w.failures.shouldLog(replica, err.Error(), time.Now()); isNew {
 		t.logger.Warn("an instruction has failed", "region_id", metasrv.RegionID(region), "replica_id", replica, "error", err)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.ledger.replies = append(t.ledger.replies, &metasrvpb.InstructionReply{
-		RegionId: region, ReplicaId: replica, Error: err.Error(),
+		RegionId: region, ReplicaId: replica, Error: strings.ToValidUTF8(err.Error(), "?"),
 	})
-	return false
+	return isNew
 }
 
 // instructionTarget returns the region id and replica id that instruction applies to, or zeros if

@@ -34,6 +34,8 @@ type heartbeatStream struct {
 	worker *instructionWorker
 	member string
 	stream metasrvpb.Heartbeat_HeartbeatClient
+	// runCtx ends with HeartbeatTask.Run.
+	runCtx context.Context
 	// watchdog cancels the stream if no response arrives in time.
 	watchdog *time.Timer
 	// intervalChanged wakes the sending goroutine when metasrv sets a new heartbeat interval.
@@ -49,6 +51,8 @@ type heartbeatStream struct {
 	toDescribe atomic.Pointer[[]*metasrvpb.DescribeTable]
 	keySamples keySampleQueue
 	hashes     hashreport.Queue
+	// storeResults is guarded by task.storeTasks.mu.
+	storeResults []*metasrvpb.StoreTaskResult
 	// leaseSequence is the sequence of the request for which the current lease was granted. It is 0
 	// if that request was sent on another stream.
 	leaseSequence atomic.Uint64
@@ -82,6 +86,7 @@ type heartbeatStream struct {
 func (t *HeartbeatTask) runStream(ctx context.Context, w *memberPicker, worker *instructionWorker) (responded bool, err error) {
 	var leaderWatch sync.WaitGroup
 	defer leaderWatch.Wait()
+	runCtx := ctx
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	// Allow AttemptTimeout for the first response, doubled after each failure, as for a unary call.
@@ -98,6 +103,7 @@ func (t *HeartbeatTask) runStream(ctx context.Context, w *memberPicker, worker *
 		task:            t,
 		worker:          worker,
 		member:          w.target,
+		runCtx:          runCtx,
 		watchdog:        watchdog,
 		intervalChanged: make(chan struct{}, 1),
 	}
@@ -222,6 +228,7 @@ func (s *heartbeatStream) sendHeartbeat(ctx context.Context) error {
 		request.StorageIncarnation = new(t.cfg.StorageIncarnation())
 	}
 	s.addKeySample(request)
+	s.addStoreResults(request)
 	if collectErr == nil {
 		s.addTableDescriptions(ctx, request, report.RegionStats)
 	}
@@ -341,6 +348,7 @@ func (s *heartbeatStream) handleResponse(response *metasrvpb.HeartbeatResponse, 
 	s.queueDescribeRequests(response)
 	s.startKeySamples(response)
 	s.startHashes(response)
+	s.startStoreTasks(response)
 	s.handleLease(response)
 	s.handleGroupStatus(response)
 	s.handleStopResponse(response)

@@ -90,6 +90,10 @@ type HeartbeatConfig struct {
 	// its number. Each call has its own goroutine. If it is nil, or returns errors.ErrUnsupported,
 	// the node's regions can't be verified.
 	StartHash func(ctx context.Context, region metasrv.RegionID) (uint64, error)
+	// OnStoreTask executes a task on the node's shared store. Each call has its own goroutine, and
+	// equal purges don't overlap. The result may be nil, and needs neither its task nor an error.
+	// If OnStoreTask is nil, all tasks fail.
+	OnStoreTask func(ctx context.Context, task *metasrvpb.StoreTask) (*metasrvpb.StoreTaskResult, error)
 	// Units optionally counts the capacity units that the node serves. Heartbeats add its counts to
 	// the counters returned by Collect.
 	Units *UnitCounter
@@ -98,7 +102,7 @@ type HeartbeatConfig struct {
 	//
 	// It must be idempotent, because metasrv resends an instruction until the node's reports show
 	// its effect. Errors are reported with the next heartbeat. Default: every instruction is
-	// refused.
+	// refused. If only some configurations of an OpenSharedRegions fail, return ReplicaErrors.
 	OnInstruction func(ctx context.Context, instruction *metasrvpb.Instruction) error
 	// OnInstructionQueued is called when an instruction reaches the queue for OnInstruction, even a
 	// full one. It can do the part that needs no disk. No responses are processed while it runs.
@@ -197,8 +201,10 @@ type HeartbeatTask struct {
 	// streams.
 	outage      outageLog
 	copyLimiter CopyLimiter
-	// sampling tracks the calls of SampleKeys and StartHash. A new stream doesn't wait for them.
-	sampling sync.WaitGroup
+	// sampling tracks the calls of SampleKeys, StartHash and OnStoreTask. A new stream doesn't wait
+	// for them.
+	sampling   sync.WaitGroup
+	storeTasks runningStoreTasks
 
 	mu          sync.Mutex
 	incarnation uint64
