@@ -12,20 +12,14 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/datanode/internal/handover"
 	"github.com/metasrv/metasrv/client/resources"
 	"github.com/metasrv/metasrv/client/startup"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-const (
-	// minStopTimeout and stopTimePerReplica give the default of AgentConfig.StopTimeout.
-	minStopTimeout, stopTimePerReplica = 10 * time.Second, 10 * time.Millisecond
-	// minStopTimeoutWithProbe outlasts slow elections, and fits Kubernetes' default of 30 s.
-	minStopTimeoutWithProbe = 25 * time.Second
-	// instructionWorkers is high, because a failover promotes many regions, and each syncs the
-	// disk.
-	instructionWorkers = 16
-)
+// instructionWorkers is high, because a failover promotes many regions, and each syncs the disk.
+const instructionWorkers = 16
 
 // AgentConfig describes a datanode to metasrv. Only Addr is required.
 type AgentConfig struct {
@@ -160,12 +154,8 @@ func (a *Agent) Run(ctx context.Context, m *Manager) error {
 		select {
 		case <-running.Done():
 		case <-ctx.Done():
-			limited, cancel := context.WithTimeout(running, a.cfg.stopTimeout(len(m.cfg.Store.Regions())))
-			defer cancel()
-			m.cfg.Logger.Info("datanode hands its regions over")
-			if err := a.Heartbeats.PrepareStop(limited); err != nil {
-				m.cfg.Logger.Warn("the handover is incomplete; the remaining regions wait for a failover or a restart", "error", err)
-			}
+			timeout := handover.Timeout(a.cfg.StopTimeout, a.cfg.Probe != nil, len(m.cfg.Store.Regions()))
+			handover.Run(running, a.Heartbeats, timeout, m.cfg.Logger)
 			fail(nil)
 		}
 	})
@@ -175,15 +165,6 @@ func (a *Agent) Run(ctx context.Context, m *Manager) error {
 		return err
 	}
 	return nil
-}
-
-// stopTimeout returns StopTimeout or its default.
-func (c AgentConfig) stopTimeout(replicas int) time.Duration {
-	base := minStopTimeout
-	if c.Probe != nil {
-		base = minStopTimeoutWithProbe
-	}
-	return cmp.Or(c.StopTimeout, base+time.Duration(replicas)*stopTimePerReplica)
 }
 
 // explain adds advice for the operator to an error of the heartbeats.

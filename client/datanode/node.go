@@ -80,8 +80,8 @@ type Config struct {
 	Dir     string
 	Metasrv client.Config
 	AgentConfig
-	// RequireLease stops reads and writes when the lease expires. Datanodes on shared storage must
-	// set it. heartbeat/LEASE_FREE.md has the limits without it.
+	// RequireLease stops reads and writes when the lease expires. heartbeat/LEASE_FREE.md has the
+	// limits without it. The datanodes of package shared always need a lease.
 	RequireLease bool
 	// Pinger lets metasrv replace a datanode that sends heartbeats, but is unreachable or cut off
 	// from its followers. It may be nil.

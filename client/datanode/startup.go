@@ -60,8 +60,10 @@ func (c *Config) Prepare(ctx context.Context) (stop func(), err error) {
 
 // findID returns the id in the data folder, or else an id from metasrv.
 func (c *Config) findID(ctx context.Context) (metasrv.NodeID, error) {
-	if stored, err := readIdentity(c.Dir); err != nil || stored.NodeID != 0 {
-		return stored.NodeID, err
+	if c.Dir != "" {
+		if stored, err := readIdentity(c.Dir); err != nil || stored.NodeID != 0 {
+			return stored.NodeID, err
+		}
 	}
 	dial := c.Metasrv
 	dial.Logger = cmp.Or(dial.Logger, c.Logger, slog.Default())

@@ -70,7 +70,7 @@ type CreateOptions struct {
 // CreateTable has metasrv place a table, creates its replicas, and commits it. If a datanode keeps
 // failing, it places the table again without that node. It returns metasrv.ErrTableExists if the
 // name is taken. The table exists as a whole or not at all. With too few datanodes, CreateTable
-// waits up to 15 s for more.
+// waits up to 15 s for more. create may be nil only for a table on shared storage.
 func (f *Frontend) CreateTable(ctx context.Context, request *metasrvpb.CreateRequest, create Creator) error {
 	return f.CreateTableWithOptions(ctx, request, create, CreateOptions{})
 }
@@ -145,6 +145,10 @@ func (f *Frontend) abort(ctx context.Context, plan *metasrvpb.TableRoute, cause 
 
 func (f *Frontend) createAndCommit(ctx context.Context, plan *metasrvpb.TableRoute, route *client.TableRoute, create Creator) error {
 	commit := &metasrvpb.CommitTableRequest{TableId: uint64(route.ID), CreationToken: plan.GetCreationToken()}
+	if create == nil {
+		_, err := f.client.Catalog().CommitTable(ctx, commit)
+		return err
+	}
 	deadline := time.Duration(plan.GetCreationDeadlineMs()) * time.Millisecond
 	limited, cancel := context.WithTimeout(ctx, max(deadline/2, deadline-commitTime))
 	defer cancel()

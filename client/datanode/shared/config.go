@@ -1,0 +1,52 @@
+package shared
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"flag"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client/datanode"
+)
+
+// Config configures a Node. It needs an id, Addr, Metasrv.Endpoints, and either Store or Service.
+type Config struct {
+	// Config has the settings of all datanodes. Dir, RequireLease and MaxPrepareTime are ignored.
+	datanode.Config
+	// Store has the data and the definitions of the tables. The Node retries its calls.
+	Store Store
+	// Service replaces Store for an engine that needs none. Nodes with the same name take over
+	// each other's regions.
+	Service string
+}
+
+// RegisterFlags adds the flags -id, -addr and -metasrv.
+func (c *Config) RegisterFlags(flags *flag.FlagSet) {
+	var all flag.FlagSet
+	c.Config.RegisterFlags(&all)
+	all.Lookup("id").Usage = "`id` of the datanode, from 1, or auto for an id from metasrv"
+	all.VisitAll(func(f *flag.Flag) {
+		if f.Name != "dir" {
+			flags.Var(f.Value, f.Name, f.Usage)
+		}
+	})
+}
+
+// Validate returns metasrv.ErrInvalidArgument with the name of the first invalid field.
+func (c *Config) Validate() error {
+	switch {
+	case (c.Store == nil) == (c.Service == ""):
+		return metasrv.InvalidArgument("Store", "or Service must be set, but not both")
+	case c.ID == 0 && !c.Startup.AutoID:
+		return metasrv.InvalidArgument("id", "is missing, or 0: a datanode needs an id and an addr")
+	}
+	withDir := c.Config
+	withDir.Dir = "unused"
+	return withDir.Validate()
+}
+
+// ServiceStoreID returns the store id of the nodes with the given Config.Service.
+func ServiceStoreID(service string) uint64 {
+	sum := sha256.Sum256([]byte(service))
+	return max(1, binary.BigEndian.Uint64(sum[:]))
+}

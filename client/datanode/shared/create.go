@@ -1,0 +1,70 @@
+package shared
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client/frontend"
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// CreateTable is like Frontend.CreateTable for a table on shared storage. If the cluster has
+// several stores, request.shared_store_id must name one. create passes each region to
+// Node.CreateReplica. It may be nil unless the engine is a Creator.
+func CreateTable(ctx context.Context, f *frontend.Frontend, request *metasrvpb.CreateRequest, create frontend.Creator) error {
+	request = proto.CloneOf(request)
+	request.Storage, request.Replicas = metasrvpb.StorageKind_STORAGE_KIND_SHARED, max(1, request.GetReplicas())
+	return f.CreateTable(ctx, request, create)
+}
+
+// CreateReplica creates a region of a new table, and makes this node its owner. It can be repeated.
+func (n *Node[R]) CreateReplica(ctx context.Context, request *datanodepb.CreateReplicaRequest) (*datanodepb.CreateReplicaResponse, error) {
+	// Read first, so that the replica isn't attributed to a later registration.
+	incarnation := n.heartbeats.Incarnation()
+	if err := n.checkAddressee(request.GetRoute()); err != nil {
+		return nil, err
+	}
+	table, config := request.GetTable(), request.GetConfig()
+	info, err := n.regionInfo(table, config)
+	if err != nil {
+		return nil, err
+	}
+	if request.GetRoute().GetReplicaId() != config.GetLeaderReplicaId() {
+		return nil, metasrv.InvalidArgument("config", "lacks the replica of the route")
+	}
+	if err := n.create(ctx, info); err != nil {
+		return nil, fmt.Errorf("create region %s: %w", info.Region, err)
+	}
+	if err := n.own(table, config); err != nil {
+		return nil, err
+	}
+	return &datanodepb.CreateReplicaResponse{Incarnation: incarnation}, nil
+}
+
+func (n *Node[R]) create(ctx context.Context, info RegionInfo) error {
+	table := info.Region.Table()
+	if err := n.catalog.define(ctx, info.Table); err != nil {
+		return err
+	}
+	creator, ok := n.engine.(Creator)
+	if !ok {
+		return nil
+	}
+	if err := n.catalog.checkNotPurged(ctx, table); err != nil {
+		return err
+	}
+	if err := creator.Create(ctx, info); err != nil {
+		return err
+	}
+	// If the creation was aborted meanwhile, its purge may have missed the new objects.
+	err := n.catalog.checkNotPurged(ctx, table)
+	if errors.Is(err, metasrv.ErrTableNotFound) {
+		return errors.Join(err, n.purge(ctx, table))
+	}
+	return err
+}

@@ -1,0 +1,91 @@
+package shared
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// Engine opens regions of type R. Its methods run concurrently for different regions, and must
+// return soon after their context is done.
+//
+// If R has the method Size() uint64, these bytes are reported to metasrv. Size must not block, and
+// may run beside or after Close.
+type Engine[R any] interface {
+	// Open takes a region over. When it returns, no owner of a lower epoch may be able to change
+	// the region. It must fail if it meets a higher epoch. After an error, metasrv chooses another
+	// owner or epoch.
+	//
+	// Open is called under a lease, at most once in an epoch, and after the Close of this node's
+	// previous opening. It has no time limit. ctx lasts until the node gives the region up, so it
+	// also suits background work.
+	Open(ctx context.Context, info RegionInfo) (R, error)
+	// Close releases an open region after its last request. The next owner waits for Close, so it
+	// must be quick. It must delete no data. A killed process never calls it.
+	Close(ctx context.Context, region R) error
+	// Purge deletes the data of a dropped table. The Node then deletes all objects below
+	// TableInfo.Prefix. Purge may be repeated, and may run on several nodes at the same time.
+	Purge(ctx context.Context, table TableInfo) error
+}
+
+// Creator is an Engine that stores something for a new region. Its Open can then tell a new region
+// from lost data. The tables of such an engine must be created with Node.CreateReplica.
+type Creator interface {
+	// Create stores an empty region. It may be repeated, even after the region was written, and
+	// must then change nothing. The region has no lease yet.
+	Create(ctx context.Context, info RegionInfo) error
+}
+
+// TableInfo identifies the table that Engine.Purge deletes.
+type TableInfo struct {
+	Cluster uint64
+	Table   metasrv.TableID
+	// Prefix is "<cluster id>/<table id>/".
+	Prefix string
+}
+
+func tableInfo(cluster uint64, table metasrv.TableID) TableInfo {
+	return TableInfo{Cluster: cluster, Table: table, Prefix: fmt.Sprintf("%d/%d/", cluster, uint64(table))}
+}
+
+// RegionInfo describes a region in one epoch.
+type RegionInfo struct {
+	Cluster uint64
+	Table   *metasrvpb.Table
+	Region  metasrv.RegionID
+	// Epoch is the fencing token. It belongs to this process alone, and each later owner of the
+	// region has a higher one.
+	Epoch uint64
+	// Prefix is "<cluster id>/<table id>/<region number>/". The keys of the region begin with it.
+	Prefix string
+	// Units is for load that the results of Node.Write and Node.Read don't count.
+	Units *client.ReplicaCounter
+
+	// owner is nil unless the RegionInfo is for Engine.Open.
+	owner interface {
+		checkLease() error
+		resign(cause error)
+	}
+}
+
+// CheckLease returns metasrv.ErrNoLease unless this node is the region's only owner at this moment.
+// A lease may come back in the same epoch. The process may pause after the check, so only Epoch
+// protects data.
+func (i RegionInfo) CheckLease() error {
+	if i.owner == nil {
+		return metasrv.ErrNoLease.With("region %s is not open", i.Region)
+	}
+	return i.owner.checkLease()
+}
+
+// Resign gives the region up, for example because the engine has met another owner's write. The
+// Node closes the region, and metasrv gives it to a node in a higher epoch. Resign doesn't block,
+// and may be called at any time, under any lock. The first cause counts.
+func (i RegionInfo) Resign(cause error) {
+	if i.owner != nil {
+		i.owner.resign(cause)
+	}
+}

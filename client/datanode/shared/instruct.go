@@ -1,0 +1,182 @@
+package shared
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/datanode"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// instruct executes an instruction of metasrv. It never waits for the engine or the store.
+func (n *Node[R]) instruct(_ context.Context, instruction *metasrvpb.Instruction) error {
+	switch i := instruction.GetInstruction().(type) {
+	case *metasrvpb.Instruction_OpenSharedRegions:
+		failed := client.ReplicaErrors{}
+		for _, config := range i.OpenSharedRegions.GetConfigs() {
+			if err := n.own(i.OpenSharedRegions.GetTable(), config); err != nil {
+				failed[metasrv.ReplicaID(config.GetLeaderReplicaId())] = fmt.Errorf("%.300s", err)
+			}
+		}
+		if len(failed) > 0 {
+			return failed
+		}
+		return nil
+	case *metasrvpb.Instruction_PromoteRegion:
+		config := i.PromoteRegion.GetConfig()
+		if o := n.lookup(metasrv.RegionID(config.GetRegionId())); o != nil && config.GetLeaderReplicaId() == i.PromoteRegion.GetReplicaId() {
+			return n.own(o.info.Table, config)
+		}
+		return errNoReplica(config.GetRegionId(), i.PromoteRegion.GetReplicaId())
+	case *metasrvpb.Instruction_DemoteRegion:
+		return n.demote(i.DemoteRegion)
+	case *metasrvpb.Instruction_DropRegion:
+		return n.drop(i.DropRegion)
+	}
+	return metasrv.InvalidArgument("instruction", "is none that a datanode on shared storage executes")
+}
+
+func errNoReplica(region, replica uint64) error {
+	return fmt.Errorf("replica %d of region %s: %w", replica, metasrv.RegionID(region), datanode.ErrNotFound)
+}
+
+// regionInfo describes the region of config. It refuses a region that this node can't own.
+func (n *Node[R]) regionInfo(table *metasrvpb.Table, config *metasrvpb.RegionConfig) (RegionInfo, error) {
+	region, replicas := metasrv.RegionID(config.GetRegionId()), config.GetReplicas()
+	switch {
+	case table.GetId() == 0 || table.GetId() != uint64(region.Table()):
+		return RegionInfo{}, metasrv.InvalidArgument("table", "is missing, or doesn't have region %s", region)
+	case table.GetSharedStoreId() != n.storeID:
+		return RegionInfo{}, metasrv.InvalidArgument("table.shared_store_id", "is %d, but node %s serves only tables in shared store %d",
+			table.GetSharedStoreId(), n.cfg.ID, n.storeID)
+	case config.GetLeaderEpoch() == 0 || config.GetLeaderReplicaId() == 0 || len(replicas) != 1 || replicas[0].GetReplicaId() != config.GetLeaderReplicaId():
+		return RegionInfo{}, metasrv.InvalidArgument("config", "must have a leader_epoch, and the leader as its only replica")
+	}
+	if err := n.checkRegistered(); err != nil {
+		return RegionInfo{}, err
+	}
+	return RegionInfo{
+		Cluster: n.clusterID(), Table: table, Region: region, Epoch: config.GetLeaderEpoch(),
+		Prefix: fmt.Sprintf("%s%d/", tableInfo(n.clusterID(), region.Table()).Prefix, region.Number()),
+		Units:  n.cfg.Units.Replica(region, metasrv.ReplicaID(config.GetLeaderReplicaId())),
+	}, nil
+}
+
+// own makes this node the owner of a region in the epoch of config. The region opens in the
+// background. If the opening of that epoch has ended, own returns the cause.
+func (n *Node[R]) own(table *metasrvpb.Table, config *metasrvpb.RegionConfig) error {
+	info, err := n.regionInfo(table, config)
+	if err != nil {
+		return err
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.stopped {
+		return metasrv.ErrNotReady.With("%v", errStopping)
+	}
+	var previousClosed <-chan struct{}
+	if old := n.regions[info.Region]; old != nil {
+		if replaced, err := old.update(config); !replaced {
+			return err
+		}
+		old.end(errReplaced)
+		previousClosed = old.closed
+	}
+	o := &opening[R]{
+		node: n, info: info, replica: metasrv.ReplicaID(config.GetLeaderReplicaId()), config: config,
+		opened: make(chan struct{}), closed: make(chan struct{}),
+	}
+	o.info.owner = o
+	o.ctx, o.cancel = context.WithCancelCause(context.Background())
+	n.regions[info.Region] = o
+	n.cfg.Keeper.Lead(info.Region, o.replica, info.Epoch)
+	n.running.Go(func() { o.run(previousClosed) })
+	n.heartbeats.Beat()
+	return nil
+}
+
+// update applies a configuration of the same epoch, or reports that config needs a new opening.
+func (o *opening[R]) update(config *metasrvpb.RegionConfig) (replaced bool, err error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	switch epoch := config.GetLeaderEpoch(); {
+	case epoch > o.config.GetLeaderEpoch():
+		return true, nil
+	case epoch < o.config.GetLeaderEpoch() || config.GetLeaderReplicaId() != uint64(o.replica):
+		return false, o.errStale()
+	case o.isReleased():
+		return false, context.Cause(o.ctx)
+	case config.GetConfVersion() > o.config.GetConfVersion():
+		o.config = config
+	}
+	return false, nil
+}
+
+// errStale returns the error for an outdated instruction. o.mu is held.
+func (o *opening[R]) errStale() error {
+	return fmt.Errorf("region %s is at epoch %d here: %w", o.info.Region, o.config.GetLeaderEpoch(), datanode.ErrStaleEpoch)
+}
+
+// demote ends an opening. The reports show it as demoted once the region is closed.
+func (n *Node[R]) demote(i *metasrvpb.DemoteRegion) error {
+	config := i.GetConfig()
+	n.mu.Lock() // own must see the epoch of config
+	defer n.mu.Unlock()
+	o := n.regions[metasrv.RegionID(config.GetRegionId())]
+	if o == nil || uint64(o.replica) != i.GetReplicaId() {
+		return errNoReplica(config.GetRegionId(), i.GetReplicaId())
+	}
+	o.mu.Lock()
+	switch order := cmp.Compare(config.GetLeaderEpoch(), o.config.GetLeaderEpoch()); {
+	case order < 0:
+		defer o.mu.Unlock()
+		return o.errStale()
+	case order > 0 || config.GetConfVersion() > o.config.GetConfVersion():
+		o.config = config
+	}
+	o.mu.Unlock()
+	if o.end(errDemoted); !errors.Is(context.Cause(o.ctx), errDemoted) {
+		return fmt.Errorf("%.300s", context.Cause(o.ctx))
+	}
+	return nil
+}
+
+// drop closes and forgets a region. It deletes no object, because the region may have a new owner.
+func (n *Node[R]) drop(i *metasrvpb.DropRegion) error {
+	o := n.lookup(metasrv.RegionID(i.GetRegionId()))
+	switch {
+	case o == nil:
+		return nil
+	case uint64(o.replica) != i.GetReplicaId():
+		return errNoReplica(i.GetRegionId(), i.GetReplicaId())
+	case i.GetLeaderEpoch() < o.info.Epoch:
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		return o.errStale()
+	}
+	n.dropOpening(o)
+	return nil
+}
+
+func (n *Node[R]) dropOpening(o *opening[R]) {
+	o.end(errDropped)
+	o.mu.Lock()
+	o.dropped = true
+	o.mu.Unlock()
+	n.forgetIfDropped(o)
+}
+
+// forgetIfDropped removes an opening that is dropped and closed.
+func (n *Node[R]) forgetIfDropped(o *opening[R]) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.dropped && isClosed(o.closed) && n.regions[o.info.Region] == o {
+		delete(n.regions, o.info.Region)
+	}
+}

@@ -1,0 +1,124 @@
+package shared
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	mathrand "math/rand/v2"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	// markerKey is the object with the id of the store, as a decimal number.
+	markerKey = "store-id"
+	// probePrefix begins the keys of the objects that test the store.
+	probePrefix = "probes/"
+	// A starting node runs raceCount races, each of racerCount creations.
+	raceCount, racerCount = 4, 8
+	// joinTimeout limits the first of joinAttempts. It doubles whenever it expires.
+	joinTimeout, joinAttempts = 10 * time.Second, 3
+)
+
+// ErrUnsafeStore means that a store lets two writers create the same object. Such a store can't
+// fence an earlier owner of a region.
+var ErrUnsafeStore = errors.New("the conditional writes of the shared store don't work")
+
+// joinStore tests the conditional writes of a store, and returns its id. With wait, it retries
+// until ctx is done.
+func joinStore(ctx context.Context, store Store, wait bool, logger *slog.Logger) (uint64, error) {
+	for attempt, timeout := 1, joinTimeout; ; attempt++ {
+		limited, cancel := context.WithTimeout(ctx, timeout)
+		id, err := joinOnce(limited, store)
+		if limited.Err() != nil {
+			timeout *= 2
+		}
+		cancel()
+		switch {
+		case err == nil || errors.Is(err, ErrUnsafeStore):
+			return id, err
+		case attempt >= joinAttempts && !wait:
+			return 0, fmt.Errorf("test the shared store: %w", err)
+		case attempt >= joinAttempts:
+			logger.Warn("node waits for its shared store", "error", err)
+		}
+		if !sleep(ctx, min(time.Duration(attempt*attempt)*100*time.Millisecond, 5*time.Second)) {
+			return 0, ctx.Err()
+		}
+	}
+}
+
+func joinOnce(ctx context.Context, store Store) (uint64, error) {
+	for range raceCount {
+		if err := raceCreations(ctx, store); err != nil {
+			return 0, err
+		}
+	}
+	id, err := readStoreID(ctx, store)
+	if !errors.Is(err, ErrNotFound) {
+		return id, err
+	}
+	// The id fits a signed integer, which more languages have.
+	if err := store.Create(ctx, markerKey, fmt.Appendf(nil, "%d\n", 1+mathrand.Int64N(math.MaxInt64))); err != nil && !errors.Is(err, ErrExists) {
+		return 0, err
+	}
+	return readStoreID(ctx, store)
+}
+
+func readStoreID(ctx context.Context, store Store) (uint64, error) {
+	data, err := store.Get(ctx, markerKey)
+	if err != nil {
+		return 0, fmt.Errorf("read %s: %w", markerKey, err)
+	}
+	id, err := strconv.ParseUint(strings.TrimSpace(string(data)), 10, 64)
+	if err != nil || id == 0 {
+		return 0, fmt.Errorf("the object %s has %.40q, which is no store id", markerKey, data)
+	}
+	return id, nil
+}
+
+// raceCreations creates one object several times at once, and then once more. Exactly one creation
+// must succeed, and its content must stay.
+func raceCreations(ctx context.Context, store Store) error {
+	key := probePrefix + rand.Text()
+	defer func() { _ = store.Delete(ctx, []string{key}) }() // a leftover object is harmless
+	content := func(racer int) []byte { return fmt.Appendf(nil, "racer %d\n", racer) }
+	errs, start := make([]error, racerCount+1), make(chan struct{})
+	var racers sync.WaitGroup
+	for i := range racerCount {
+		racers.Go(func() {
+			<-start
+			errs[i] = store.Create(ctx, key, content(i))
+		})
+	}
+	close(start)
+	racers.Wait()
+	errs[racerCount] = store.Create(ctx, key, content(racerCount))
+
+	var winners []int
+	failure := errors.New("no creation of a new object has succeeded")
+	for i, err := range errs {
+		if err == nil {
+			winners = append(winners, i)
+		} else if !errors.Is(err, ErrExists) {
+			failure = err // a loser may also get a conflict that asks for a retry
+		}
+	}
+	if len(winners) == 0 {
+		return failure
+	}
+	if len(winners) > 1 {
+		return fmt.Errorf("%w: %d of %d creations of one object have succeeded", ErrUnsafeStore, len(winners), len(errs))
+	}
+	data, err := store.Get(ctx, key)
+	if err == nil && !bytes.Equal(data, content(winners[0])) {
+		return fmt.Errorf("%w: a failed creation has overwritten an object", ErrUnsafeStore)
+	}
+	return err
+}

@@ -1,0 +1,171 @@
+package shared
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+const (
+	// closeTimeout limits Engine.Close, and the time for which the next owner waits for it.
+	closeTimeout = 2 * time.Second
+	// hangTimeout is how long an opening waits for the previous one, before it gives the region up.
+	hangTimeout = 10 * time.Second
+	// leasePollInterval is how often an opening checks whether an expired lease has come back.
+	leasePollInterval = 50 * time.Millisecond
+)
+
+// These are the reasons for the end of an opening that are no failure.
+var (
+	errDemoted  = errors.New("the region moves to another datanode")
+	errDropped  = errors.New("the region has left this datanode")
+	errReplaced = errors.New("the region has a higher epoch")
+	errStopping = errors.New("the datanode is stopping")
+)
+
+// opening is this node's ownership of a region in one epoch. It waits for a lease, opens the
+// region, serves it, and closes it. Once it has ended, it never serves again.
+type opening[R any] struct {
+	node    *Node[R]
+	info    RegionInfo
+	replica metasrv.ReplicaID
+	// ctx is done once the opening has ended. Its cause says why.
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+	// opened is closed when region is set. closed is closed when the engine is done with it.
+	opened, closed chan struct{}
+	region         R
+	requests       sync.WaitGroup
+	// size is the last result of the region's method Size.
+	size atomic.Uint64
+
+	// mu is locked after Node.mu. It orders the admission of requests and the end.
+	mu      sync.Mutex
+	config  *metasrvpb.RegionConfig
+	endedAt time.Time
+	dropped bool
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// run takes the opening through its life. previousClosed belongs to the opening that it replaces.
+func (o *opening[R]) run(previousClosed <-chan struct{}) {
+	n := o.node
+	logger := n.cfg.Logger.With("region_id", o.info.Region, "leader_epoch", o.info.Epoch)
+	if previousClosed != nil {
+		hangs := time.AfterFunc(hangTimeout, func() { o.resign(errors.New("the engine doesn't release the previous epoch")) })
+		<-previousClosed
+		hangs.Stop()
+	}
+	began := time.Now()
+	if err := o.open(); err != nil {
+		o.end(fmt.Errorf("open region %s in epoch %d: %w", o.info.Region, o.info.Epoch, err))
+	} else {
+		close(o.opened)
+		n.heartbeats.Beat()
+		logger.Info("region opened", "duration", time.Since(began).Round(time.Millisecond))
+		<-o.ctx.Done()
+		o.requests.Wait()
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(o.ctx), closeTimeout)
+		defer cancel()
+		if err := n.engine.Close(ctx, o.region); err != nil {
+			logger.Warn("the engine has failed to close a region", "error", err)
+		}
+		logger.Info("region closed", "reason", context.Cause(o.ctx))
+	}
+	o.mu.Lock()
+	o.region = *new(R) // a failed opening is kept, and must not keep the region in memory
+	close(o.closed)
+	o.mu.Unlock()
+	n.forgetIfDropped(o)
+	n.heartbeats.Beat()
+}
+
+func (o *opening[R]) open() error {
+	n := o.node
+	if err := n.catalog.define(o.ctx, o.info.Table); err != nil {
+		return err
+	}
+	if err := o.awaitLeaseAndSlot(); err != nil {
+		return err
+	}
+	defer n.openSlots.Release(1)
+	if err := n.catalog.checkNotPurged(o.ctx, o.info.Region.Table()); err != nil {
+		return err
+	}
+	region, err := n.engine.Open(o.ctx, o.info)
+	o.region = region
+	return err
+}
+
+// awaitLeaseAndSlot acquires one of Node.openSlots under a lease. Without a lease, the region may
+// have another owner already, whom Engine.Open would disturb.
+func (o *opening[R]) awaitLeaseAndSlot() error {
+	n := o.node
+	if err := n.cfg.Keeper.AwaitFirstLease(o.ctx, o.info.Region, o.info.Epoch); err != nil {
+		return err
+	}
+	for {
+		if err := n.openSlots.Acquire(o.ctx, 1); err != nil {
+			return err
+		}
+		if o.checkLease() == nil {
+			return nil
+		}
+		n.openSlots.Release(1)
+		sleep(o.ctx, leasePollInterval)
+	}
+}
+
+// end stops the opening's requests and its lease, and has the region closed. The first cause
+// counts.
+func (o *opening[R]) end(cause error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.ctx.Err() == nil {
+		o.node.cfg.Keeper.Stop(o.info.Region)
+		o.endedAt = time.Now()
+		o.cancel(cause)
+	}
+}
+
+func (o *opening[R]) resign(cause error) {
+	o.end(fmt.Errorf("region %s resigned in epoch %d: %w", o.info.Region, o.info.Epoch, cmp.Or(cause, errors.New("no reason given"))))
+}
+
+// isReleased reports whether the region may get its next owner. o.mu is held. An engine that hangs
+// doesn't hold the region for ever: it has no lease, and the next owner fences it.
+func (o *opening[R]) isReleased() bool {
+	return o.ctx.Err() != nil && (isClosed(o.closed) || time.Since(o.endedAt) > closeTimeout)
+}
+
+func (o *opening[R]) checkLease() error {
+	if !o.node.cfg.Keeper.Lease(o.info.Region, o.info.Epoch).Valid {
+		return metasrv.ErrNoLease.With("this node has no lease from metasrv for region %s in epoch %d", o.info.Region, o.info.Epoch)
+	}
+	return nil
+}
+
+// sleep waits for d, and returns false if ctx is done first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}

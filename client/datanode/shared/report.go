@@ -1,0 +1,77 @@
+package shared
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// openings returns the last opening of each region, sorted by region.
+func (n *Node[R]) openings() []*opening[R] {
+	n.mu.RLock()
+	all := slices.Collect(maps.Values(n.regions))
+	n.mu.RUnlock()
+	slices.SortFunc(all, func(a, b *opening[R]) int { return cmp.Compare(a.info.Region, b.info.Region) })
+	return all
+}
+
+// collect returns the report for a heartbeat.
+func (n *Node[R]) collect(ctx context.Context) (client.HeartbeatReport, error) {
+	report := client.HeartbeatReport{Health: n.health.report(n.cfg.Pinger != nil)}
+	tables := map[metasrv.TableID]bool{}
+	for _, o := range n.openings() {
+		if stat := o.stat(); stat != nil {
+			tables[o.info.Region.Table()], report.RegionStats = true, append(report.RegionStats, stat)
+		}
+	}
+	report.NodeStat = &metasrvpb.NodeStat{TableNum: uint64(len(tables)), RegionNum: uint64(len(report.RegionStats))}
+	n.meter.FillNodeStat(report.NodeStat)
+	if n.cfg.FillNodeStat != nil {
+		n.cfg.FillNodeStat(ctx, report.NodeStat)
+	}
+	return report, nil
+}
+
+// stat returns the report of the opening. It returns nil once a failed or dropped region is closed.
+func (o *opening[R]) stat() *metasrvpb.RegionStat {
+	o.mu.Lock()
+	released := o.isReleased()
+	if released && (o.dropped || !errors.Is(context.Cause(o.ctx), errDemoted)) {
+		o.mu.Unlock()
+		return nil
+	}
+	stat := &metasrvpb.RegionStat{
+		RegionId: uint64(o.info.Region), ReplicaId: uint64(o.replica), TableName: o.info.Table.GetTableName(),
+		Role: metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER, LeaderEpoch: o.config.GetLeaderEpoch(), ConfVersion: o.config.GetConfVersion(),
+		SchemaVersion: o.info.Table.GetSchema().GetVersion(), Demoted: released,
+	}
+	var sized interface{ Size() uint64 }
+	if isClosed(o.opened) {
+		if stat.LogEpoch = o.info.Epoch; !isClosed(o.closed) {
+			sized, _ = any(o.region).(interface{ Size() uint64 })
+		}
+	}
+	o.mu.Unlock()
+	if sized != nil { // without o.mu, because the engine may resign under the lock that Size takes
+		o.size.Store(sized.Size())
+	}
+	stat.ApproximateSize = o.size.Load()
+	return stat
+}
+
+// describe returns what a restored metasrv needs to know about a region.
+func (n *Node[R]) describe(_ context.Context, region metasrv.RegionID, replica metasrv.ReplicaID) client.ReplicaDescription {
+	o := n.lookup(region)
+	if o == nil || o.replica != replica {
+		return client.ReplicaDescription{}
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return client.ReplicaDescription{Table: o.info.Table, Config: o.config}
+}

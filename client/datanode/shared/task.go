@@ -1,0 +1,70 @@
+package shared
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// runStoreTask executes a task of metasrv, which has no access to the store.
+func (n *Node[R]) runStoreTask(ctx context.Context, task *metasrvpb.StoreTask) (*metasrvpb.StoreTaskResult, error) {
+	if err := n.checkRegistered(); err != nil {
+		return nil, err
+	}
+	switch t := task.GetTask().(type) {
+	case *metasrvpb.StoreTask_PurgeTable_:
+		return nil, n.purge(ctx, metasrv.TableID(t.PurgeTable.GetTableId()))
+	case *metasrvpb.StoreTask_ListTables_:
+		if n.catalog == nil {
+			return &metasrvpb.StoreTaskResult{NoDefinitions: true}, nil
+		}
+		tables, err := n.catalog.list(ctx, metasrv.TableID(t.ListTables.GetAfterTableId()))
+		return &metasrvpb.StoreTaskResult{Tables: tables}, err
+	}
+	return nil, errors.New("this datanode doesn't know the task")
+}
+
+// purge deletes a table. The tombstone comes first, so that no node opens what is left of the
+// table. A repeated purge continues where the last one has stopped.
+func (n *Node[R]) purge(ctx context.Context, table metasrv.TableID) error {
+	if err := n.purgeSlots.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer n.purgeSlots.Release(1)
+	if err := n.catalog.addTombstone(ctx, table); err != nil {
+		return fmt.Errorf("store the tombstone of table %s: %w", table, err)
+	}
+	n.closeTable(ctx, table)
+	info := tableInfo(n.clusterID(), table)
+	err := n.engine.Purge(ctx, info)
+	if err == nil {
+		err = n.catalog.deleteTable(ctx, info)
+	}
+	if err != nil {
+		return fmt.Errorf("purge table %s: %w", table, err)
+	}
+	n.cfg.Logger.Info("table purged", "table_id", table)
+	return nil
+}
+
+// closeTable drops the local regions of a table, and waits up to closeTimeout for the engine.
+func (n *Node[R]) closeTable(ctx context.Context, table metasrv.TableID) {
+	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
+	defer cancel()
+	var closing []*opening[R]
+	for _, o := range n.openings() {
+		if o.info.Region.Table() == table {
+			n.dropOpening(o)
+			closing = append(closing, o)
+		}
+	}
+	for _, o := range closing {
+		select {
+		case <-o.closed:
+		case <-ctx.Done():
+		}
+	}
+}
