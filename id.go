@@ -17,6 +17,9 @@ const FirstAssignedNodeID = 10_001
 // NodeNameLabel is the label with the name of a node. metasrv assigns the same id to the same name.
 const NodeNameLabel = "name"
 
+// StoreID identifies a shared store, such as an S3 bucket. 0 stands for the datanodes' own disks.
+type StoreID uint64
+
 // FirstTableID is the id of the first table of a cluster. Lower ids are reserved for system tables.
 const FirstTableID TableID = 1024
 
@@ -80,6 +83,8 @@ type Registration struct {
 	Group string
 	// GroupWriter is true if the node is the writer of its group.
 	GroupWriter bool
+	// SharedStore is the store with the node's regions, or 0.
+	SharedStore StoreID
 }
 
 // Incarnation identifies one registered process of a node. It comes from a cluster-wide counter

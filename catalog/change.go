@@ -138,6 +138,7 @@ func PutUnderName(tx state.Tx, table *storagepb.TableRecord, name string) {
 	if name != table.Name.TableName {
 		tx.Delete(nameKey(Name(table)))
 		table.Name.TableName = name
+		raiseSharedVersion(table)
 		tx.Put(nameKey(Name(table)), encodeID(metasrv.TableID(table.Id)))
 	}
 	putTable(tx, table)

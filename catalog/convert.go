@@ -38,6 +38,7 @@ func ToTable(r *storagepb.TableRecord) *metasrvpb.Table {
 		State:         r.State,
 		Retention:     r.Retention,
 		CreatedAtMs:   r.CreatedAtMs,
+		SharedStoreId: r.SharedStoreId,
 	}
 }
 

@@ -36,7 +36,7 @@ func SkipTableIDs(tx state.Tx, last metasrv.TableID) {
 func FromTable(t *metasrvpb.Table) *storagepb.TableRecord {
 	return &storagepb.TableRecord{
 		Id: t.GetId(), Name: t.GetTableName(), TableInfo: t.GetTableSchema(), Schema: t.GetSchema(), SchemaVersion: t.GetSchemaVersion(),
-		PartitionRule: t.GetPartitionRule(), State: t.GetState(), CreatedAtMs: t.GetCreatedAtMs(),
+		PartitionRule: t.GetPartitionRule(), State: t.GetState(), CreatedAtMs: t.GetCreatedAtMs(), SharedStoreId: t.GetSharedStoreId(),
 	}
 }
 

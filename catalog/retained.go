@@ -30,6 +30,7 @@ func retainedKey(table *storagepb.TableRecord) string {
 func Retain(tx state.Tx, table *storagepb.TableRecord, wallTimeMs int64, retentionMs uint64) {
 	table.Retention = &metasrvpb.Retention{DroppedAtMs: wallTimeMs, PurgeAtMs: wallTimeMs + int64(retentionMs)}
 	table.RetentionDeadlineMs = saturatingDeadline(tx.Now(), retentionMs)
+	raiseSharedVersion(table)
 	Retire(tx, table, metasrvpb.TableState_TABLE_STATE_RETAINED, "dropped")
 }
 
@@ -62,6 +63,7 @@ func Undrop(tx state.Tx, table *storagepb.TableRecord, newName string, wallTimeM
 	if name != Name(table) && table.Schema.GetVersion() != 0 {
 		raiseVersion(table) // so that the datanodes get the name, as in Rename
 	}
+	raiseSharedVersion(table)
 	endRetention(tx, table)
 	table.Name.TableName, table.State, table.Reason = name.Table, metasrvpb.TableState_TABLE_STATE_PUBLIC, ""
 	tx.Put(nameKey(name), encodeID(metasrv.TableID(table.Id)))

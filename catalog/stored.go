@@ -33,6 +33,7 @@ const (
 	recordRuleField        = 6
 	recordTableInfoField   = 7
 	recordCreatedAtMsField = 8
+	recordSharedStoreField = 22
 	recordRetentionField   = 30
 
 	rangeRuleField = 1 // of PartitionRule
@@ -121,6 +122,7 @@ var apiFields = [...]struct{ stored, api protowire.Number }{
 	{recordRuleField, 22},
 	{recordStateField, 23},
 	{recordCreatedAtMsField, 24},
+	{recordSharedStoreField, 25},
 	{recordRetentionField, 30},
 }
 

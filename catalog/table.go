@@ -41,6 +41,7 @@ func Reserve(tx state.Tx, cmd *storagepb.CreateTable) (*storagepb.TableRecord, e
 		TableInfo:          cmd.TableInfo,
 		CreatedAtMs:        cmd.WallTimeMs,
 		CreationToken:      cmd.CreationToken,
+		SharedStoreId:      cmd.SharedStoreId,
 		CreationDeadlineMs: saturatingDeadline(tx.Now(), cmd.CreationTimeoutMs),
 	}
 	tx.Put(nameKey(name), encodeID(id))
@@ -68,8 +69,17 @@ func Publish(tx state.Tx, table *storagepb.TableRecord, schema *metasrvpb.TableS
 		table.SchemaVersion++
 	}
 	table.State = metasrvpb.TableState_TABLE_STATE_PUBLIC
+	raiseSharedVersion(table)
 	putTable(tx, table)
 	return nil
+}
+
+// raiseSharedVersion is called when the name or the state of a table changes. A shared store keeps
+// the definitions of its tables by this version, and a restore takes the highest.
+func raiseSharedVersion(table *storagepb.TableRecord) {
+	if table.SharedStoreId != 0 {
+		table.SchemaVersion++
+	}
 }
 
 // Retire moves a table to ABORTING, RETAINED or DROPPING and frees its name.

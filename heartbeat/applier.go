@@ -1,6 +1,9 @@
 package heartbeat
 
 import (
+	"cmp"
+	"slices"
+
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
@@ -21,6 +24,8 @@ const (
 	computeUnitsMinVersion = 3
 	// AbilitiesMinVersion is the command version that introduced NodeInfo.abilities.
 	AbilitiesMinVersion = 4
+	// SharedStorageMinVersion is the command version that introduced shared stores.
+	SharedStorageMinVersion = 5
 )
 
 // NewApplier returns the state machine handlers for the node and group commands. CHANGE_GROUP
@@ -49,6 +54,8 @@ func NewApplier() state.Applier {
 // every version does.
 func minVersionFor(info *metasrvpb.NodeInfo) uint32 {
 	switch {
+	case info.GetSharedStoreId() != 0, slices.Contains(info.GetAbilities(), metasrvpb.Ability_ABILITY_SHARED_STORAGE):
+		return SharedStorageMinVersion
 	case info.GetEphemeral():
 		return assignedIDsMinVersion
 	case len(info.GetAbilities()) > 0:
@@ -132,9 +139,6 @@ func nextNodeRecord(record *storagepb.NodeRecord, cmd *storagepb.RegisterNode, v
 	if record == nil {
 		return next, true, checkNoIncarnation(cmd, 0)
 	}
-	if version >= leasesMinVersion {
-		updateStorageGeneration(next, record, version)
-	}
 	switch {
 	case cmd.Legacy:
 		fresh = !record.Legacy || record.Peer.GetAddr() != cmd.Peer.Addr
@@ -145,6 +149,14 @@ func nextNodeRecord(record *storagepb.NodeRecord, cmd *storagepb.RegisterNode, v
 	default:
 		nonce := cmd.GetInfo().GetRegistrationNonce()
 		fresh = record.Legacy || nonce == 0 || nonce != record.GetInfo().GetRegistrationNonce()
+	}
+	switch store, previousStore := cmd.Info.GetSharedStoreId(), record.Info.GetSharedStoreId(); {
+	case !fresh && store != previousStore:
+		return nil, false, metasrv.InvalidArgument("node.shared_store_id", "must not change from %d to %d in one process", previousStore, store)
+	case store != 0 || previousStore != 0:
+		updateSharedStorageGeneration(next, record, fresh)
+	case version >= leasesMinVersion:
+		updateStorageGeneration(next, record, version)
 	}
 	if fresh {
 		return next, true, nil
@@ -196,7 +208,7 @@ func validateRegistration(record *storagepb.NodeRecord, cmd *storagepb.RegisterN
 	if size := proto.Size(cmd.Info); size > MaxNodeInfoBytes {
 		return metasrv.InvalidArgument("node", "the description of node %d has %d bytes, at most %d are allowed", peer.Id, size, MaxNodeInfoBytes)
 	}
-	if err := validateGroup(cmd.Info); err != nil {
+	if err := cmp.Or(validateGroup(cmd.Info), validateSharedStore(cmd.Info)); err != nil {
 		return err
 	}
 	role := RoleOf(&storagepb.NodeRecord{Info: cmd.Info})

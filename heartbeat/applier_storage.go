@@ -3,7 +3,9 @@ package heartbeat
 import (
 	"slices"
 
+	"github.com/metasrv/metasrv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 const (
@@ -34,6 +36,33 @@ func updateStorageGeneration(next, record *storagepb.NodeRecord, version uint32)
 	}
 }
 
+// updateSharedStorageGeneration is updateStorageGeneration for a node that uses or has just used a
+// shared store. Each process is a storage of its own, so it inherits no region and no epoch.
+func updateSharedStorageGeneration(next, record *storagepb.NodeRecord, fresh bool) {
+	next.StorageGeneration, next.EarlierStorages = record.StorageGeneration, record.EarlierStorages
+	switch {
+	case !fresh:
+	case record.Info.GetSharedStoreId() == 0:
+		next.StorageGeneration, next.EarlierStorages = nextStorageGeneration(record, lastStorageUUID(record), "")
+	case next.Info.GetSharedStoreId() == 0:
+		next.StorageGeneration, next.EarlierStorages = nextStorageGeneration(record, "", next.Info.GetStorageUuid())
+	default:
+		next.StorageGeneration++
+	}
+}
+
+// validateSharedStore returns ErrInvalidArgument if a node with a shared store can't be fenced.
+func validateSharedStore(info *metasrvpb.NodeInfo) error {
+	isShared := info.GetSharedStoreId() != 0
+	switch {
+	case isShared != slices.Contains(info.GetAbilities(), metasrvpb.Ability_ABILITY_SHARED_STORAGE):
+		return metasrv.InvalidArgument("node.shared_store_id", "and ABILITY_SHARED_STORAGE must be set together")
+	case isShared && (!info.KeepsLeases || info.StorageUuid == "" || info.Group != ""):
+		return metasrv.InvalidArgument("node.shared_store_id", "needs keeps_leases and a storage_uuid, and no group")
+	}
+	return nil
+}
+
 // nextStorageGeneration returns the storage generation and history of a node that switches data
 // folders from oldUUID to newUUID. A folder found in the history gets its old generation back. Any
 // other folder gets a new generation.
@@ -41,7 +70,7 @@ func nextStorageGeneration(record *storagepb.NodeRecord, oldUUID, newUUID string
 	generation = record.StorageGeneration
 	found := false
 	for _, s := range record.EarlierStorages {
-		if s.Uuid == newUUID {
+		if s.Uuid == newUUID && newUUID != "" {
 			generation, found = s.Generation, true
 			break
 		}

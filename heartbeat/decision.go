@@ -75,7 +75,10 @@ func (rc *reconciler) decide(s *stream, rules Rules, viewer state.Viewer, barrie
 	if current := metasrv.Incarnation(record.Incarnation); current > s.incarnation {
 		return reconcileResult{}, errStaleIncarnation(s.id, s.incarnation, current)
 	}
-	reporter := Reporter{Node: s.id, StorageGeneration: record.StorageGeneration, KeepsLeases: usesRegionLeases(record)}
+	reporter := Reporter{
+		Node: s.id, StorageGeneration: record.StorageGeneration, KeepsLeases: usesRegionLeases(record),
+		SharedStore: metasrv.StoreID(record.Info.GetSharedStoreId()),
+	}
 	out := before
 	out.lease = rc.cfg.capLease(out.lease)
 	out.unfinished = false

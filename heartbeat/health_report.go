@@ -26,6 +26,7 @@ func (s *Session) recordHealth(b heartbeatSummary, report *metasrvpb.HealthRepor
 	s.cfg.Tracker.suspects.RecordNode(s.NodeID(), nodehealth.Node{
 		Addr: s.peer.GetAddr(), Incarnation: s.stream.incarnation, Stopping: b.stopping, WriteLoad: writeLoad, Report: report, ReportedAt: b.arrived,
 		DiskFull: diskFull, Drained: s.record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_DRAINED,
+		SharedStore: metasrv.StoreID(s.record.GetInfo().GetSharedStoreId()),
 	})
 }
 

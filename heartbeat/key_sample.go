@@ -100,18 +100,20 @@ func (k *keySamples) record(s *stream, samples []*metasrvpb.KeySample) {
 	}
 }
 
-// pushSampleRequests returns an extra response with new requests for samples and hashes, or nil.
+// pushSampleRequests returns an extra response with new requests for samples, hashes and store
+// tasks, or nil.
 func (s *Session) pushSampleRequests() *metasrvpb.HeartbeatResponse {
 	if !s.usesRegionLeases() || s.lastBeat.sequence == 0 {
 		return nil
 	}
 	requests := s.cfg.Tracker.keySamples.takeRequests(s.stream)
 	starts := s.cfg.Tracker.hashStarts.Take(s.NodeID())
-	if len(requests)+len(starts) == 0 {
+	tasks := s.cfg.Tracker.storeTasks.take(s.stream)
+	if len(requests)+len(starts)+len(tasks) == 0 {
 		return nil
 	}
 	s.stream.signal() // Push may have more to send
 	resp := s.HeaderOnlyResponse()
-	resp.SampleKeys, resp.StartHashes = requests, starts
+	resp.SampleKeys, resp.StartHashes, resp.StoreTasks = requests, starts, tasks
 	return resp
 }

@@ -55,7 +55,7 @@ func (ns *nodeState) leasedUntil(region metasrv.RegionID) time.Time {
 	if d := ns.differences[region.Table()]; d != nil {
 		unreported := len(ns.reports.forRegion(region)) == 0
 		for _, a := range d.absent {
-			if a.Region == region && (unreported || a.SetBack) && a.Unled == 0 && !a.since.IsZero() && a.leaseEnd.Before(end) {
+			if a.Region == region && (unreported || a.SetBack) && a.Unled == 0 && !a.Opening && !a.since.IsZero() && a.leaseEnd.Before(end) {
 				return a.leaseEnd
 			}
 		}

@@ -39,6 +39,7 @@ const (
 	peerAddrField          = 2  // of Peer
 	infoKeepsLeasesField   = 20 // of NodeInfo
 	infoGroupField         = 21 // of NodeInfo
+	infoSharedStoreField   = 24 // of NodeInfo
 )
 
 // Address extracts the node's address from an encoded NodeRecord, without decoding the rest. It
@@ -119,7 +120,8 @@ func RegistrationIn(value []byte) metasrv.Registration {
 		case recordInfoField:
 			keeps, _ := state.Field(bytes, infoKeepsLeasesField)
 			_, group := state.Field(bytes, infoGroupField)
-			r.Group = string(group)
+			store, _ := state.Field(bytes, infoSharedStoreField)
+			r.Group, r.SharedStore = string(group), metasrv.StoreID(store)
 			r.KeepsLeases = keeps != 0 && r.Group == ""
 		case recordIncarnationField:
 			r.Incarnation = metasrv.Incarnation(n)

@@ -59,7 +59,7 @@ func (m *replicaMonitor) listAbsent(unopened bool) []NodeAbsence {
 // be newer than the node's report. ns.mu is held.
 func (m *replicaMonitor) isUnopened(ns *nodeState, a absentReplica) bool {
 	_, failed := ns.failures.instructions[a.Replica]
-	return failed || !a.since.After(ns.inventory.listedAt) || m.pauses.elapsedWithLag(a.since, ns.arrivals.lastBeat) >= m.cfg.lease()
+	return failed || !a.Opening && !a.since.After(ns.inventory.listedAt) || m.pauses.elapsedWithLag(a.since, ns.arrivals.lastBeat) >= m.cfg.lease()
 }
 
 // DamagedReplica is a replica whose node can't read or trust its data.

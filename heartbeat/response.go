@@ -20,6 +20,7 @@ func (s *Session) respond(ctx context.Context, b heartbeatSummary, req *metasrvp
 	resp.Describe = s.stream.describeRequests()
 	resp.SampleKeys = s.cfg.Tracker.keySamples.takeRequests(s.stream)
 	resp.StartHashes = s.cfg.Tracker.hashStarts.Take(s.NodeID())
+	resp.StoreTasks = s.cfg.Tracker.storeTasks.take(s.stream)
 	if req.GetHealth() != nil {
 		resp.HealthAdvice = s.cfg.Tracker.suspects.Advice(s.NodeID())
 	}

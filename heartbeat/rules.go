@@ -35,6 +35,8 @@ type Reporter struct {
 	// KeepsLeases is true if the node serves regions under leases. Any other node gets only
 	// instructions to drop replicas.
 	KeepsLeases bool
+	// SharedStore is the store with the node's regions, or 0.
+	SharedStore metasrv.StoreID
 }
 
 // LeaseEligibility classifies a reported replica by its eligibility for a lease.
@@ -91,6 +93,8 @@ type Absence struct {
 	// SetBack is true if the replica was rolled back: it lacks writes that it had before the node
 	// restarted.
 	SetBack bool
+	// Opening is true if the node owns a shared region, and is still opening it.
+	Opening bool
 	// Unled is non-zero if the replica exists and was elected, but is not leading yet. It holds the
 	// leader epoch of that election.
 	Unled uint64

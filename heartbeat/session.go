@@ -121,6 +121,7 @@ func (s *Session) HandleBeat(ctx context.Context, req *metasrvpb.HeartbeatReques
 	s.recordProtocolError(req, b)
 	s.recordHealth(b, req.GetHealth())
 	s.recordHashes(b, req.GetHashes())
+	s.cfg.Tracker.storeTasks.finish(s.stream, req.GetStoreTaskResults())
 	if b.droppedStat != "" {
 		s.cfg.Tracker.warnings.warn(s.log, "node reported implausible stats, which were dropped", slog.String("example", b.droppedStat))
 	}

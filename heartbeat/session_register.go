@@ -23,6 +23,10 @@ func (s *Session) register(ctx context.Context, arrived time.Time, req *metasrvp
 		return err
 	}
 	view, reported := s.cfg.Viewer.View(), cmd.Info
+	if reported.GetSharedStoreId() != 0 && view.ClusterVersion() < SharedStorageMinVersion {
+		return metasrv.ErrNotReady.With("datanodes with a shared store need cluster version %d, but the cluster has version %d. Upgrade all members",
+			SharedStorageMinVersion, view.ClusterVersion())
+	}
 	cmd.Info = infoForVersion(reported, view.ClusterVersion())
 	id := metasrv.NodeID(cmd.GetPeer().GetId())
 	value, _ := view.Get(nodeKey(id))
@@ -183,7 +187,7 @@ func (s *Session) commitRegistration(ctx context.Context, record *storagepb.Node
 	if err := out.Decode(result); err != nil {
 		return nil, metasrv.ErrInternal.With("registration of node %d: %v", id, err)
 	}
-	if storageChanged {
+	if storageChanged && record.GetInfo().GetSharedStoreId() == 0 {
 		s.warnOfStorageChange(id, record, result.GetNode())
 	}
 	return result.GetNode(), nil

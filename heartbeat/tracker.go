@@ -41,6 +41,7 @@ type Tracker struct {
 	keySamples  keySamples
 	hashes      statehash.Registry
 	hashStarts  statehash.Starts
+	storeTasks  storeTasks
 	warnings    warningSummary
 }
 

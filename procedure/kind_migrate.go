@@ -20,6 +20,9 @@ func (migrateRegionPlanner) validate(spec *storagepb.ProcedureSpec) error {
 func (migrateRegionPlanner) firstStep() metasrvpb.ProcedureStep { return stepAdd }
 
 func (m migrateRegionPlanner) plan(p planContext) Decision {
+	if p.view.Shared {
+		return p.planReassignment()
+	}
 	switch p.record.Step {
 	case stepAdd:
 		return p.addLearner()
@@ -63,6 +66,9 @@ func (migrateRegionPlanner) planRemoval(p planContext) Decision {
 // undo removes the new replica. If the new replica has become region leader and the leadership
 // can't be transferred back, undo removes the source replica instead.
 func (migrateRegionPlanner) undo(p planContext) Decision {
+	if p.view.Shared {
+		return p.undo(nil)
+	}
 	if p.isLeader(p.target()) {
 		return p.undo(p.source())
 	}

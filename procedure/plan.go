@@ -18,6 +18,8 @@ const maxAttempts = 10
 type View struct {
 	// Region is the stored region record, or nil if the table is not PUBLIC.
 	Region *storagepb.RegionRecord
+	// Shared is true if the region is in a shared store.
+	Shared bool
 	// Now is the current leader time, a cluster clock that advances only while there is a metasrv
 	// leader.
 	Now state.LeaderTime
@@ -53,6 +55,8 @@ type Node struct {
 	// Draining is true if the node is draining or drained, and so must not receive replicas.
 	Draining    bool
 	Incarnation metasrv.Incarnation
+	// Fault explains why requests to the node fail although it is live, or is "".
+	Fault string
 }
 
 // Report is a replica's status according to the latest heartbeat of its node.
@@ -75,7 +79,7 @@ type Report struct {
 	Unfit bool
 	// Fault explains why the replica can't serve although its node is live, or is "".
 	Fault string
-	// Stuck explains why a new replica can't catch up. It is "" if the replica may still catch up.
+	// Stuck explains why a new replica can't catch up or open. It is "" if the replica still may.
 	Stuck string
 }
 

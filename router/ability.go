@@ -49,6 +49,10 @@ func RequireAbility(v state.View, route *storagepb.RouteRecord, ability metasrvp
 		if err != nil {
 			return err
 		}
+		if wanted.MissingIn(node.Info) != 0 && IsShared(route) {
+			return metasrv.ErrNodeLacksAbility.With("table %d is on shared storage, where datanode %d at %s doesn't support %s",
+				route.TableId, id, node.Peer.GetAddr(), wanted.Phrase())
+		}
 		if wanted.MissingIn(node.Info) != 0 {
 			return metasrv.ErrNodeLacksAbility.With("datanode %d at %s has a replica of table %d, but lacks %s. Upgrade the datanode, or move its replicas away: metactl node drain %d",
 				id, node.Peer.GetAddr(), route.TableId, wanted.Phrase(), id)
@@ -67,8 +71,14 @@ func CheckAbilities(node *storagepb.NodeRecord, route *storagepb.RouteRecord) er
 	return nil
 }
 
-// CheckNodeAbilities is like CheckAbilities, but reads the node's record if route requires any.
+// CheckNodeAbilities is like CheckAbilities, but reads the node's record. It also checks that the
+// node uses the store of route.
 func CheckNodeAbilities(v state.View, id metasrv.NodeID, route *storagepb.RouteRecord) error {
+	if node, registered := heartbeat.Registration(v, id); registered {
+		if err := checkStore(id, node.SharedStore, metasrv.StoreID(route.GetSharedStoreId())); err != nil {
+			return err
+		}
+	}
 	if RequiredAbilities(route) == 0 {
 		return nil
 	}

@@ -126,6 +126,9 @@ func minVersionForChanges(cmd *storagepb.ChangeRegions) uint32 {
 // minVersionForCreate returns the minimum command version that cmd requires, or 0 if any version
 // works.
 func minVersionForCreate(cmd *storagepb.CreateTable) uint32 {
+	if cmd.GetSharedStoreId() != 0 {
+		return heartbeat.SharedStorageMinVersion
+	}
 	if cmd.GetMinInSyncReplicas() > 0 {
 		return config.MinInSyncMinVersion
 	}
@@ -144,6 +147,9 @@ func minVersionForCreate(cmd *storagepb.CreateTable) uint32 {
 // minVersionForConfirm returns the minimum command version that cmd requires, or 0 if any version
 // works.
 func minVersionForConfirm(cmd *storagepb.ConfirmDropped) uint32 {
+	if len(cmd.GetPurgedTableIds()) > 0 {
+		return heartbeat.SharedStorageMinVersion
+	}
 	if len(cmd.GetNodes()) > 0 {
 		return heartbeat.BatchedDropsMinVersion
 	}

@@ -118,6 +118,8 @@ func (r regionChange) apply(cmd *storagepb.RegionChange) (changed bool, err erro
 		return true, r.addReplica(change.AddReplica)
 	case *storagepb.RegionChange_Recreate:
 		return true, r.recreate(change.Recreate)
+	case *storagepb.RegionChange_Reassign:
+		return true, r.reassign(change.Reassign)
 	case *storagepb.RegionChange_RemoveReplica:
 		return true, r.removeReplica(change.RemoveReplica)
 	case *storagepb.RegionChange_AnnounceAddresses:

@@ -11,21 +11,15 @@ import (
 
 // addReplica adds a learner with a new id, on a node that has no replica of the region.
 func (r regionChange) addReplica(cmd *storagepb.AddReplica) error {
-	current, ok := r.registered(metasrv.NodeID(cmd.NodeId))
-	switch {
-	case !ok:
-		return metasrv.ErrNodeNotFound.With("node %d is not registered", cmd.NodeId)
-	case uint64(current.Incarnation) != cmd.Incarnation:
-		return metasrv.ErrStaleIncarnation.With("node %d has incarnation %d, not %d", cmd.NodeId, current.Incarnation, cmd.Incarnation)
-	case current.Draining:
-		return metasrv.ErrNodeDraining.With("node %d gets no replicas, because it is being drained or was drained", cmd.NodeId)
-	case !current.KeepsLeases:
-		return metasrv.ErrNodeKeepsNoLease.With("node %d keeps no leases, so it can't have a replica of region %s", cmd.NodeId, r.id())
-	case len(r.region.Replicas) >= MaxReplicas:
-		return metasrv.InvalidArgument("add_replica", "region %s has %d replicas, which is the maximum", r.id(), len(r.region.Replicas))
+	if IsShared(r.route) {
+		return UnsupportedOnSharedStorage("further replicas")
 	}
-	if err := CheckNodeAbilities(r.tx, metasrv.NodeID(cmd.NodeId), r.route); err != nil {
+	current, err := checkNewReplicaNode(r.tx, r.registered, r.route, cmd, false)
+	if err != nil {
 		return err
+	}
+	if len(r.region.Replicas) >= MaxReplicas {
+		return metasrv.InvalidArgument("add_replica", "region %s has %d replicas, which is the maximum", r.id(), len(r.region.Replicas))
 	}
 	if err := r.checkLeaderUsesLeases(); err != nil {
 		return err // a leader without leases can't fill the learner
@@ -45,6 +39,26 @@ func (r regionChange) addReplica(cmd *storagepb.AddReplica) error {
 		StorageGeneration:  current.StorageGeneration,
 	})
 	return nil
+}
+
+// checkNewReplicaNode returns the registration of the node in cmd, if it can get a replica of
+// route.
+func checkNewReplicaNode(
+	v state.View, registered registrationLookup, route *storagepb.RouteRecord, cmd *storagepb.AddReplica, mayBeDraining bool,
+) (metasrv.Registration, error) {
+	id := metasrv.NodeID(cmd.NodeId)
+	current, ok := registered(id)
+	switch {
+	case !ok:
+		return current, metasrv.ErrNodeNotFound.With("node %d is not registered", id)
+	case uint64(current.Incarnation) != cmd.Incarnation:
+		return current, metasrv.ErrStaleIncarnation.With("node %d has incarnation %d, not %d", id, current.Incarnation, cmd.Incarnation)
+	case current.Draining && !mayBeDraining:
+		return current, metasrv.ErrNodeDraining.With("node %d gets no replicas, because it is being drained or was drained", id)
+	case !current.KeepsLeases:
+		return current, metasrv.ErrNodeKeepsNoLease.With("node %d keeps no leases, so it can't have a replica of table %d", id, route.TableId)
+	}
+	return current, CheckNodeAbilities(v, id, route)
 }
 
 // recreate replaces all replicas by a learner, and begins a handover to it. Its node creates it
@@ -115,6 +129,9 @@ func SetReplicas(tx state.Tx, id metasrv.TableID, replicas uint32) (before uint3
 	}
 	if replicas == 0 || replicas > MaxReplicas {
 		return 0, metasrv.InvalidArgument("replicas", "is %d, 1 to %d are allowed", replicas, MaxReplicas)
+	}
+	if IsShared(record.Route) && replicas > 1 {
+		return 0, UnsupportedOnSharedStorage("further replicas")
 	}
 	before = ReplicationFactor(record.Route)
 	if before != replicas || record.Route.Replicas == 0 {

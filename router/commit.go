@@ -32,14 +32,19 @@ func (a *applier) commitTable(tx state.Tx, cmd *storagepb.CommitTable) (proto.Me
 	if err != nil {
 		return nil, err
 	}
-	if err := a.checkReplicasCreated(tx, route, cmd.Replicas); err != nil {
-		return nil, err
+	if !IsShared(route) || len(cmd.Replicas) > 0 { // an engine may need no creation
+		if err := a.checkReplicasCreated(tx, route, cmd.Replicas); err != nil {
+			return nil, err
+		}
 	}
 	if err := catalog.Publish(tx, table, cmd.Schema); err != nil {
 		return nil, err
 	}
 	for _, region := range route.Regions {
 		region.ConfVersion++
+		if IsShared(route) {
+			region.LeaderEpoch++ // so the owner stores the committed definition before it opens the region
+		}
 		for _, replica := range region.Replicas {
 			replica.InSync = true
 		}

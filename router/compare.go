@@ -1,6 +1,7 @@
 package router
 
 import (
+	"cmp"
 	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -72,7 +73,7 @@ func (c *tableComparison) run(cache *nodeRegionsCache) (heartbeat.ComparisonResu
 		for _, region := range c.own.Regions {
 			c.compareRegion(region)
 		}
-		if err := c.describeLearners(); err != nil {
+		if err := cmp.Or(c.describeLearners(), c.addOpenInstructions()); err != nil {
 			return heartbeat.ComparisonResult{}, err
 		}
 	}
@@ -145,6 +146,8 @@ type tableComparison struct {
 	// learners lists the AddLearner instructions, and learnerRegions the region of each.
 	learners       []*metasrvpb.AddLearner
 	learnerRegions []*storagepb.RegionRecord
+	// toOpen has the shared regions that the node should open.
+	toOpen []*metasrvpb.RegionConfig
 	heartbeat.ComparisonResult
 }
 
@@ -166,6 +169,10 @@ func (c *tableComparison) dropObsoleteReplicas(retired []Record) error {
 		}
 	}
 	if !slices.Contains(assigned, false) {
+		return nil
+	}
+	if c.isShared() {
+		c.closeUnassignedRegions(assigned)
 		return nil
 	}
 	checker, behind := newDropChecker(c.view, retired), c.public && c.lacksLineage()
@@ -255,6 +262,10 @@ func (c *tableComparison) recordAbsent(region *storagepb.RegionRecord, replica *
 // openMissingReplica instructs the node to open a replica that it doesn't report. A learner may not
 // exist yet, so it gets AddLearner, which is idempotent.
 func (c *tableComparison) openMissingReplica(region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord) {
+	if c.isShared() {
+		c.openSharedRegion(region)
+		return
+	}
 	if !replica.Learner {
 		c.addInstruction(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_OpenRegion{
 			OpenRegion: &metasrvpb.OpenRegion{ReplicaId: replica.ReplicaId, Config: c.regionConfig(region)},
@@ -304,6 +315,9 @@ func (c *tableComparison) compareLeader(region *storagepb.RegionRecord, at int) 
 		return
 	}
 	if r.Leads() && r.LeaderEpoch == region.LeaderEpoch {
+		if isOpening(c.reporter, &r) {
+			c.Absent, c.Waits = append(c.Absent, heartbeat.Absence{Region: r.Region, Replica: r.Replica, Opening: true}), true
+		}
 		switch {
 		case r.ConfVersion == region.ConfVersion:
 			c.Standings[at] = heartbeat.Leading
@@ -314,6 +328,10 @@ func (c *tableComparison) compareLeader(region *storagepb.RegionRecord, at int) 
 	}
 	if r.LeaderEpoch < region.LeaderEpoch || r.LeaderEpoch == region.LeaderEpoch && !r.Leads() {
 		c.Absent = append(c.Absent, heartbeat.Absence{Region: r.Region, Replica: r.Replica, Unled: region.LeaderEpoch})
+	}
+	if c.isShared() && r.LeaderEpoch < region.LeaderEpoch {
+		c.openSharedRegion(region)
+		return
 	}
 	c.addInstruction(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_PromoteRegion{
 		PromoteRegion: &metasrvpb.PromoteRegion{ReplicaId: uint64(r.Replica), Config: c.regionConfig(region)},

@@ -35,6 +35,7 @@ func (a *applier) createTable(tx state.Tx, cmd *storagepb.CreateTable) (proto.Me
 	route := a.scratchRoute()
 	fillInitialRoute(tx, route, metasrv.TableID(table.Id), cmd.Regions)
 	route.Replicas, route.UncleanFailover = cmd.Replicas, cmd.UncleanFailover
+	markShared(route, cmd.SharedStoreId)
 	if err := a.requireSchemaAbilities(tx, route, table.Schema); err != nil {
 		return nil, err
 	}
@@ -74,6 +75,9 @@ func checkPlan(cmd *storagepb.CreateTable) error {
 		field := func() string { return fmt.Sprintf("regions[%d].replicas", i) }
 		if len(region.Replicas) == 0 || len(region.Replicas) > MaxReplicas {
 			return metasrv.InvalidArgument(field(), "has %d entries, 1 to %d are allowed", len(region.Replicas), MaxReplicas)
+		}
+		if cmd.SharedStoreId != 0 && len(region.Replicas) > 1 {
+			return metasrv.InvalidArgument(field(), "has %d entries, but a shared region has one owner", len(region.Replicas))
 		}
 		for j, replica := range region.Replicas {
 			twice := slices.ContainsFunc(region.Replicas[:j], func(r *storagepb.PlannedReplica) bool { return r.NodeId == replica.NodeId })
@@ -121,6 +125,9 @@ func checkPlannedNodes(
 			if current.Draining && version >= rejectDrainingMinVersion {
 				return false, metasrv.ErrStaleIncarnation.With("table %q: planned node %d gets no replicas, because it is being drained or was drained. Create the table again",
 					catalog.NameOf(cmd.Name), replica.NodeId)
+			}
+			if err := checkStore(metasrv.NodeID(replica.NodeId), current.SharedStore, metasrv.StoreID(cmd.SharedStoreId)); err != nil {
+				return false, err
 			}
 			storageReplaced = storageReplaced || current.StorageGeneration > 0
 		}

@@ -67,6 +67,10 @@ func (a *applier) markDroppedOnRemovedNodes(tx state.Tx, id metasrv.TableID) err
 // or still in use, because the report may be stale. Only a node's current incarnation can confirm:
 // others are skipped in cmd.Nodes, and are otherwise refused.
 func (a *applier) confirmDropped(tx state.Tx, cmd *storagepb.ConfirmDropped) (*storagepb.TableResult, error) {
+	if len(cmd.PurgedTableIds) > 0 {
+		confirmPurged(tx, cmd.PurgedTableIds)
+		return &storagepb.TableResult{}, nil
+	}
 	nodes := cmd.Nodes
 	if len(nodes) == 0 {
 		nodes = []*storagepb.NodeDrops{{NodeId: cmd.NodeId, Incarnation: cmd.Incarnation, Replicas: cmd.Replicas}}
@@ -124,7 +128,8 @@ func replicaKeyOf(region *storagepb.RegionRecord, replica *storagepb.ReplicaReco
 }
 
 // markDropped records the deletion of the given replicas of an ABORTING or DROPPING table. It
-// ignores other tables. Once all replicas are dropped, it removes the table.
+// ignores other tables. Once all replicas are dropped, it removes the table, unless that is left to
+// confirmPurged.
 func markDropped(tx state.Tx, id metasrv.TableID, gone map[replicaOnNode]bool) error {
 	table, err := catalog.GetTable(tx, id)
 	if isNotFound(err) {
@@ -148,10 +153,8 @@ func markDropped(tx state.Tx, id metasrv.TableID, gone map[replicaOnNode]bool) e
 		left = left || !replica.Dropped
 	}
 	switch {
-	case !left:
-		tx.Delete(routeKey(id))
-		deleteForks(tx, id)
-		catalog.Remove(tx, id)
+	case !left && !IsShared(route):
+		removeTable(tx, id)
 	case changed:
 		putRoute(tx, route)
 	}

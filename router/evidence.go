@@ -17,7 +17,7 @@ var _ heartbeat.EvidenceRules = Rules{}
 
 // NeedsEvidence implements heartbeat.EvidenceRules.
 func (Rules) NeedsEvidence(v state.View, table metasrv.TableID) bool {
-	return catalog.IsMaintained(tableState(v, table))
+	return catalog.IsMaintained(tableState(v, table)) && Stored(v, table).SharedStore() == 0
 }
 
 // MissingEvidence implements heartbeat.EvidenceRules.

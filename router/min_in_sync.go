@@ -73,6 +73,9 @@ func (a *applier) setMinInSync(v state.View, route *storagepb.RouteRecord, reque
 	if requested == 0 {
 		wanted = DefaultMinInSync(settings.MinInSyncReplicas, replicas)
 	}
+	if requested > 1 && IsShared(route) {
+		return UnsupportedOnSharedStorage("a minimum of in-sync replicas")
+	}
 	if requested > replicas {
 		return metasrv.InvalidArgument("min_in_sync_replicas",
 			"is %d, but the number of replicas is only %d. See: metactl table set-replicas --help", requested, replicas)

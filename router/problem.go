@@ -30,6 +30,8 @@ const (
 	StandstillSilent = "in_sync_replica_silent"
 	// StandstillLost means that every in-sync replica is lost, missing, or on a removed node.
 	StandstillLost = "in_sync_replicas_lost"
+	// StandstillNoStoreNode means that no other datanode reaches the region's shared store.
+	StandstillNoStoreNode = "no_node_reaches_store"
 )
 
 // FailoverBlockReason returns the reason why region's failover is blocked, as one of the Standstill
@@ -70,6 +72,8 @@ type Health struct {
 	Unreporting func(node uint64) bool
 	// Silence returns how long a failed node has been silent, or has sent no report. It may be nil.
 	Silence func(node uint64) time.Duration
+	// HasNextOwner reports whether a datanode could take over a shared region. It may be nil.
+	HasNextOwner func(*storagepb.RouteRecord) bool
 }
 
 // describeSilence describes the missing heartbeats of a failed node.
@@ -111,6 +115,9 @@ func (h Health) Problem(r Record, region *storagepb.RegionRecord) string {
 	if isBeingRecreated(region) {
 		return fmt.Sprintf("nobody can write until node %d has created its empty replica", region.Replicas[0].NodeId)
 	}
+	if IsShared(r.Route) {
+		return h.sharedProblem(r.Route, region)
+	}
 	p := problemList{Health: h, route: r.Route, region: region}
 	p.checkLeader(replicaOf(region, region.LeaderReplicaId))
 	available := 0
@@ -132,6 +139,30 @@ func (h Health) Problem(r Record, region *storagepb.RegionRecord) string {
 		p.add("it has %d of %d replicas", available, wanted)
 	}
 	return strings.Join(p.messages, "; ")
+}
+
+// sharedProblem is Problem for a region in a shared store, whose rows no datanode can lose.
+func (h Health) sharedProblem(route *storagepb.RouteRecord, region *storagepb.RegionRecord) string {
+	owner, fault := replicaOf(region, region.LeaderReplicaId), ""
+	switch c := h.Condition(owner); {
+	case c.MayLead() && region.Demoting:
+		return "it is being handed over, so nobody can write at the moment"
+	case c.MayLead():
+		return ""
+	case c == Failed || c == Down:
+		fault = h.describeSilence(owner.NodeId) + ", but owns it"
+	case c == OtherStorage || c == Removed:
+		fault = fmt.Sprintf("the process of node %d that owned it has ended", owner.NodeId)
+	default:
+		return fmt.Sprintf("node %d has not opened it%s; nobody can write", owner.NodeId, h.instructionErrorSuffix(owner))
+	}
+	switch {
+	case h.HasNextOwner != nil && !h.HasNextOwner(route):
+		return fmt.Sprintf("%s; nobody can write; start a datanode that reaches shared store %d", fault, route.SharedStoreId)
+	case h.Paused != "":
+		return fault + "; nobody can write; another datanode could own it, but " + h.Paused
+	}
+	return fault + "; nobody can write; it is about to get another owner"
 }
 
 // isHealthy reports whether region has a leader and enough replicas, all in sync and reachable. It

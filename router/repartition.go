@@ -52,6 +52,9 @@ func Repartition(tx state.Tx, rep *storagepb.Repartition, change *storagepb.Repa
 // RequireRepartition adds the ability that rep needs to record.Route, which the caller may store.
 // It returns ErrNodeLacksAbility if a node could not follow rep.
 func RequireRepartition(v state.View, record Record, rep *storagepb.Repartition) error {
+	if err := checkNotShared(record); err != nil {
+		return err
+	}
 	if rep.Kind == storagepb.RepartitionKind_REPARTITION_KIND_TRUNCATE {
 		return RequireAbility(v, record.Route, metasrvpb.Ability_ABILITY_TRUNCATE)
 	}

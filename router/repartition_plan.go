@@ -14,6 +14,9 @@ import (
 // order. It returns ErrCannotRepartition, ErrInvalidArgument or ErrRegionNotFound if rep doesn't
 // fit the table.
 func PlanTargets(record Record, rep *storagepb.Repartition) ([]*metasrvpb.Lineage, error) {
+	if err := checkNotShared(record); err != nil {
+		return nil, err
+	}
 	sources, err := FindRegions(record.Route, rep.SourceRegionIds)
 	if err != nil {
 		return nil, err
@@ -48,9 +51,19 @@ func PlanTargets(record Record, rep *storagepb.Repartition) ([]*metasrvpb.Lineag
 	return p.targets, err
 }
 
+func checkNotShared(record Record) error {
+	if IsShared(record.Route) {
+		return metasrv.ErrCannotRepartition.With("table %q is on shared storage, which doesn't support split, merge and truncate", catalog.Name(record.Table))
+	}
+	return nil
+}
+
 // CheckSplittable returns ErrCannotRepartition unless the table has a range rule, a hash rule or no
 // rule.
 func CheckSplittable(record Record) error {
+	if err := checkNotShared(record); err != nil {
+		return err
+	}
 	rule := record.Table.PartitionRule
 	if rule.GetRange() != nil || rule.GetHash() != nil || rule.GetRule() == nil && record.Route.Regions[0].Partition == nil {
 		return nil

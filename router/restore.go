@@ -26,7 +26,7 @@ func minVersionForRestore(cmd *storagepb.RestoreTables) uint32 {
 	for _, table := range cmd.GetTables() {
 		hasMinInSync := table.GetMinInSyncReplicas() > 0 || table.GetMinInSyncIsExplicit() ||
 			slices.Contains(table.GetRequiredAbilities(), metasrvpb.Ability_ABILITY_MIN_IN_SYNC)
-		if len(table.GetForks()) > 0 || hasMinInSync || slices.ContainsFunc(table.GetRegions(), hasWatermark) {
+		if len(table.GetForks()) > 0 || hasMinInSync || table.GetDefinition().GetSharedStoreId() != 0 || slices.ContainsFunc(table.GetRegions(), hasWatermark) {
 			return watermark.MinVersion
 		}
 	}
@@ -84,10 +84,13 @@ func (a *applier) restoreTable(tx state.Tx, cmd *storagepb.RestoreTable) (change
 	if r.outcome, err = Restored(tx, r.id); err != nil {
 		return false, err
 	}
+	public := r.waiting != nil && catalog.IsMaintained(r.Table.GetState())
+	if IsShared(r.Route) && cmd.Action == storagepb.RestoreAction_RESTORE_ACTION_ELECT {
+		return public && r.assignOwners(), nil
+	}
 	if err := validateRestoredRegions(r.id, cmd.Regions); err != nil {
 		return false, err
 	}
-	public := r.waiting != nil && catalog.IsMaintained(r.Table.GetState())
 	creating := r.waiting != nil && r.Table.GetState() == metasrvpb.TableState_TABLE_STATE_CREATING
 	switch action := cmd.Action; {
 	case action == storagepb.RestoreAction_RESTORE_ACTION_ELECT && public:
@@ -269,11 +272,13 @@ func (r *tableRestore) routeFromDefinition() (*storagepb.RouteRecord, error) {
 	if err != nil {
 		return nil, err
 	}
-	replicated := slices.ContainsFunc(r.cmd.Regions, func(region *storagepb.RegionRecord) bool { return len(region.Replicas) > 0 })
+	replicated := r.cmd.Definition.SharedStoreId != 0 ||
+		slices.ContainsFunc(r.cmd.Regions, func(region *storagepb.RegionRecord) bool { return len(region.Replicas) > 0 })
 	if r.cmd.Definition.Id != uint64(r.id) || len(r.cmd.Regions) != count || r.cmd.Replicas > MaxReplicas || !replicated {
 		return nil, metasrv.InvalidArgument("definition", "doesn't fit the id, the regions or the replicas of table %d", r.id)
 	}
 	route := &storagepb.RouteRecord{TableId: uint64(r.id), Replicas: r.cmd.Replicas}
+	markShared(route, r.cmd.Definition.SharedStoreId)
 	listed := make(map[uint64]bool, count)
 	for i, region := range r.cmd.Regions {
 		if listed[region.RegionId] {
@@ -309,9 +314,7 @@ func (r *tableRestore) softDeleteTable() {
 	r.outcome.DroppedTable, r.outcome.DroppedRoute = proto.CloneOf(r.Table), r.Route
 	putRestoredTable(r.tx, r.outcome)
 	catalog.Retire(r.tx, r.Table, metasrvpb.TableState_TABLE_STATE_DROPPING, "")
-	catalog.Remove(r.tx, r.id)
-	r.tx.Delete(routeKey(r.id))
-	deleteForks(r.tx, r.id)
+	removeTable(r.tx, r.id)
 	deleteBackupRoute(r.tx, r.id)
 }
 

@@ -74,7 +74,7 @@ func (Rules) RequiresLease(v state.View, table metasrv.TableID) (required, exist
 	unclean := (*storagepb.RouteRecord)(nil).ProtoReflect().Descriptor().Fields().ByName("unclean_failover").Number()
 	for rest := route; len(rest) > 0; {
 		field, _, size := protowire.ConsumeField(rest)
-		if size < 0 || field == unclean { // false is not encoded
+		if size < 0 || field == unclean || field == sharedStoreField { // false is not encoded
 			return true, true
 		}
 		rest = rest[size:]
@@ -90,7 +90,7 @@ func agree(
 	if err == nil && reporter.KeepsLeases {
 		err = compareSchemas(v, table, report, &found)
 	}
-	if err != nil || len(found.Instructions) == 0 || machine.QuarantineRecord(v) == nil {
+	if err != nil || len(found.Instructions) == 0 || reporter.SharedStore != 0 || machine.QuarantineRecord(v) == nil {
 		return found, err
 	}
 	asked := len(found.Instructions)

@@ -56,8 +56,13 @@ func validateCreate(req *metasrvpb.CreateRequest) error {
 	}
 	switch req.Storage {
 	case metasrvpb.StorageKind_STORAGE_KIND_UNSPECIFIED, metasrvpb.StorageKind_STORAGE_KIND_LOCAL:
+		if req.SharedStoreId != 0 {
+			return metasrv.InvalidArgument("shared_store_id", "needs the storage STORAGE_KIND_SHARED")
+		}
 	case metasrvpb.StorageKind_STORAGE_KIND_SHARED:
-		return metasrv.InvalidArgument("storage", "is SHARED, which is not supported yet: leave it out, or use LOCAL")
+		if err := validateSharedCreate(req); err != nil {
+			return err
+		}
 	default:
 		return metasrv.InvalidArgument("storage", "has the unknown value %d", req.Storage)
 	}

@@ -39,6 +39,8 @@ type AddReplicaRequest struct {
 	Rules []placement.Rule
 	// Abilities are the abilities that the chosen node must have, even if LastCopy is set.
 	Abilities metasrvpb.AbilitySet
+	// SharedStore is the store that the chosen node must use, or 0 for its own disk.
+	SharedStore metasrv.StoreID
 	// Bytes is the size of the replica, or 0 if it is unknown.
 	Bytes uint64
 	// WCUs is the write rate of the region, in capacity units per second.
@@ -63,7 +65,7 @@ var ErrBusy = errors.New("the best datanodes are busy")
 // metasrv.ErrNodesNotHeard if a new metasrv leader is still waiting for heartbeats.
 func (p Policy) Add(nodes []NodeLoad, a AddReplicaRequest) (Assignment, error) {
 	s := newCandidateSearch(nodes, a.Rules)
-	s.region.Abilities = a.Abilities
+	s.region.Abilities, s.region.SharedStore = a.Abilities, a.SharedStore
 	chosen, err := s.bestCandidates(a)
 	if err != nil {
 		return Assignment{}, err

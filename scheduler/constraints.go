@@ -26,8 +26,9 @@ func (n *NodeLoad) ToPlacementNode() placement.Node {
 	}
 	return placement.Node{
 		Labels: labels, Draining: n.Draining, Abilities: metasrvpb.AbilitiesOf(n.Info.GetAbilities()...),
-		Available: n.State == metasrvpb.NodeState_NODE_STATE_LIVE && n.Role != metasrvpb.NodeRole_NODE_ROLE_FRONTEND && !n.Grouped && !n.Draining,
-		Disk:      float64(n.DiskBytes), DiskUsed: float64(n.DiskUsed),
+		SharedStore: metasrv.StoreID(n.Info.GetSharedStoreId()),
+		Available:   n.State == metasrvpb.NodeState_NODE_STATE_LIVE && n.Role != metasrvpb.NodeRole_NODE_ROLE_FRONTEND && !n.Grouped && !n.Draining,
+		Disk:        float64(n.DiskBytes), DiskUsed: float64(n.DiskUsed),
 		Capacity: placement.Throughput{RCUs: float64(n.RCUsPerSecond), WCUs: float64(n.WCUsPerSecond)}, Reserved: reserved, Used: used,
 	}
 }
@@ -82,10 +83,17 @@ func (s *candidateSearch) domains() domainIndex {
 // candidates returns the datanodes that violate none of the constraints in hard, sorted by id. It
 // leaves out the nodes for which skip returns true. skip may be nil.
 func (s *candidateSearch) candidates(hard placement.Constraints, allowLegacy bool, skip func(*NodeLoad) bool) (all []candidate, c nodeCounts) {
-	c.rules, all = s.rules, make([]candidate, 0, len(s.nodes))
+	c.rules, c.store, all = s.rules, s.region.SharedStore, make([]candidate, 0, len(s.nodes))
 	for i := range s.nodes {
 		n := &s.nodes[i]
-		if n.Role == metasrvpb.NodeRole_NODE_ROLE_FRONTEND || n.Grouped || skip != nil && skip(n) || !c.addAndCheckLive(n) {
+		if n.Role == metasrvpb.NodeRole_NODE_ROLE_FRONTEND || n.Grouped || skip != nil && skip(n) {
+			continue
+		}
+		if s.cluster.Nodes[i].SharedStore != s.region.SharedStore {
+			c.registered, c.otherStore = c.registered+1, c.otherStore+1
+			continue
+		}
+		if !c.addAndCheckLive(n) {
 			continue
 		}
 		o := candidate{NodeLoad: n, nodeIndex: i, violates: s.cluster.Check(&s.region, placement.AddReplica(i)).Violates}
@@ -112,6 +120,9 @@ func (s *candidateSearch) candidates(hard placement.Constraints, allowLegacy boo
 // messages.
 type nodeCounts struct {
 	registered, live, suspect, down, unknown, legacy, full, draining, unable, forbidden int
+	// otherStore counts the nodes that don't use store.
+	otherStore int
+	store      metasrv.StoreID
 	// aboveDiskCeiling and aboveWriteCeiling count the nodes that ceiling excludes.
 	aboveDiskCeiling, aboveWriteCeiling int
 	ceiling                             placement.Ceiling
@@ -156,6 +167,7 @@ func (c *nodeCounts) exclusions(ofLive string) (parts []string) {
 		count int
 		what  string
 	}{
+		{c.otherStore, c.describeOtherStore()},
 		{c.suspect, "suspect"},
 		{c.down, "down"},
 		{c.unknown, "not heard yet by the new metasrv leader"},
@@ -173,6 +185,13 @@ func (c *nodeCounts) exclusions(ofLive string) (parts []string) {
 		}
 	}
 	return parts
+}
+
+func (c *nodeCounts) describeOtherStore() string {
+	if c.store == 0 {
+		return "only for tables on shared storage"
+	}
+	return fmt.Sprintf("without shared store %d", c.store)
 }
 
 // describeLacking names the missing abilities, and the first nodes that lack them.

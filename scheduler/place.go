@@ -31,6 +31,8 @@ type Request struct {
 	ReservedRCUs, ReservedWCUs uint64
 	// Abilities are the abilities that each chosen node must have.
 	Abilities metasrvpb.AbilitySet
+	// SharedStore is the store that each chosen node must use, or 0 for their own disks.
+	SharedStore metasrv.StoreID
 	// rules holds the table's placement rules. It is a pointer to keep Request comparable with ==.
 	rules *[]placement.Rule
 }
@@ -79,7 +81,7 @@ func (p Policy) Place(nodes []NodeLoad, req Request) ([][]Assignment, error) {
 		return nil, metasrv.InvalidArgument("replicas", "%d is negative", req.Replicas)
 	}
 	s := newCandidateSearch(nodes, req.Rules())
-	s.region.Abilities = req.Abilities
+	s.region.Abilities, s.region.SharedStore = req.Abilities, req.SharedStore
 	chosen, replicas, err := eligibleNodes(s, req)
 	if err != nil {
 		return nil, err

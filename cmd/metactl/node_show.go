@@ -41,6 +41,9 @@ func nodeRows(n *metasrvpb.Node) [][2]string {
 		rows = append(rows, [2]string{"Reserved", reservedThroughputText(r, capacity.GetRcusPerSecond(), "RCU") + ", " +
 			reservedThroughputText(w, capacity.GetWcusPerSecond(), "WCU")})
 	}
+	if store := info.GetSharedStoreId(); store != 0 {
+		rows = append(rows, [2]string{"Shared store", fmt.Sprint(store)})
+	}
 	if has := metasrvpb.AbilitiesOf(info.GetAbilities()...); has != 0 {
 		rows = append(rows, [2]string{"Abilities", has.String()})
 	}

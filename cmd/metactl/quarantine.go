@@ -95,6 +95,9 @@ func pendingRestoreSummary(r *metasrvpb.RestoreReport) string {
 	if n := len(r.GetWaitingGroups()); n > 0 {
 		parts = append(parts, output.Plural(uint64(n), "group")+" without a writer")
 	}
+	if n := len(r.GetWaitingStores()); n > 0 {
+		parts = append(parts, output.Plural(uint64(n), "shared store")+" with unknown tables")
+	}
 	if n := r.GetOrphanedTables(); n > 0 {
 		parts = append(parts, output.Plural(n, "unknown table"))
 	}
@@ -219,6 +222,9 @@ func printRestoredTables(w *output.Printer, r *metasrvpb.RestoreReport) {
 	}
 	for _, group := range r.GetWaitingGroups() {
 		w.Printf("\n%s\n", group)
+	}
+	for _, store := range r.GetWaitingStores() {
+		w.Printf("\nTables may still be missing. metasrv waits for %s.\n", store)
 	}
 }
 

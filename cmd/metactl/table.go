@@ -156,6 +156,9 @@ func (a *app) getTable(ctx context.Context, c *client.Client, name metasrv.Table
 			g.Row("Writes need", output.Plural(uint64(n), "in-sync replica"))
 		}
 		addLimitRows(ctx, c, g, t)
+		if store := t.GetSharedStoreId(); store != 0 {
+			g.Row("Shared store", fmt.Sprint(store))
+		}
 		g.Row("Schema version", output.Number(t.GetSchemaVersion()))
 		g.Flush()
 		if len(t.GetSchema().GetColumns()) == 0 {

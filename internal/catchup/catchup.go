@@ -143,7 +143,8 @@ func (k *check) hasSource(region *storagepb.RegionRecord) bool {
 
 // mayBeRefilled reports whether the node has once lost its disk, and can get replicas now.
 func (k *check) mayBeRefilled() bool {
-	return k.node.Record.GetStorageGeneration() > 0 && k.node.Record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED && !k.massFailure
+	lostDisk := k.node.Record.GetStorageGeneration() > 0 && k.node.Record.GetInfo().GetSharedStoreId() == 0
+	return lostDisk && k.node.Record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED && !k.massFailure
 }
 
 func (k *check) keepsLeases(node metasrv.NodeID) bool {

@@ -169,6 +169,12 @@ func (p Problem) withRemedySteps(r *metasrvpb.RegionRemedy, nodeDataNeeded bool)
 		return p.drain("Look at the log of node "+node+", and free or replace its disk. To move its replicas away", metasrv.NodeID(r.GetNodeId()))
 	case metasrvpb.RegionStep_REGION_STEP_FIX_NODE:
 		return p.advise("Fix the fault of node " + node).awaitRegions()
+	case metasrvpb.RegionStep_REGION_STEP_START_STORE_NODE:
+		return p.inspect("Their rows are in a shared store. Start any datanode that reaches it, and is not drained. Which store", "metactl region get "+region).
+			awaitRegions()
+	case metasrvpb.RegionStep_REGION_STEP_FIX_STORE:
+		return p.inspect("Their rows are in a shared store, where node "+node+" can't use them. Fix the error that it reports", "metactl region get "+region).
+			awaitRegions()
 	case metasrvpb.RegionStep_REGION_STEP_ADD_REPLICA:
 		return p.advise("metasrv adds replicas by itself after some time").move("To add a replica now", MoveOf(r))
 	case metasrvpb.RegionStep_REGION_STEP_MOVE_REPLICA:

@@ -294,6 +294,12 @@ func ImplausibleNodeStats(node metasrv.NodeID, example string, otherNodeCount in
 		drain("If they can't be corrected, move its replicas away", node)
 }
 
+// PurgesBlocked describes dropped tables whose objects can't be deleted from their shared store.
+func PurgesBlocked(tables uint64, example error) Problem {
+	return notice("purge_blocked", "the objects of %s can't be deleted yet, such as of %v", plural(tables, "dropped table"), example).
+		run("Start a datanode of that store, and let it delete objects. Then wait", cmdAwaitCatchUp)
+}
+
 // TableDropsBlocked describes dropped tables whose cleanup is blocked by datanodes that are down.
 // node is one of those datanodes.
 func TableDropsBlocked(tables uint64, node metasrv.NodeID) Problem {

@@ -11,6 +11,7 @@ import (
 var kindOfCause = map[nodehealth.Cause]string{
 	nodehealth.StorageFails: "storage_fails", nodehealth.StorageHangs: "storage_hangs", nodehealth.StorageSlow: "storage_slow",
 	nodehealth.CrashLoop: "node_crash_loop", nodehealth.Unreachable: "node_unreachable", nodehealth.CutOff: "node_cut_off",
+	nodehealth.StoreUnreachable: "store_unreachable",
 }
 
 // CannotServe describes a datanode or a replica that can't serve although heartbeats arrive. others
@@ -38,6 +39,11 @@ func CannotServe(f nodehealth.Finding, others []nodehealth.Finding, isLastCopy b
 
 func (p Problem) withFixOf(f nodehealth.Finding, isLastCopy bool) Problem {
 	switch f.Cause {
+	case nodehealth.StoreUnreachable:
+		if !f.Suspect {
+			return p.run("No datanode reaches that store, so metasrv moves nothing. Look at the store, its network and its credentials, then wait", cmdAwaitCatchUp)
+		}
+		p = p.advise("Other datanodes reach the store, and take over. Look at the network and the credentials of this one")
 	case nodehealth.Unreachable:
 		p = p.advise("Look at the firewalls in front of that port, and at the address that the node advertises")
 	case nodehealth.CutOff:

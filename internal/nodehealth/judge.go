@@ -44,6 +44,8 @@ type Node struct {
 	Stopping bool
 	// DiskFull is NodeStat.disk_full. Drained is true after a drain has moved all its replicas.
 	DiskFull, Drained bool
+	// SharedStore is the store with the node's regions, or 0.
+	SharedStore metasrv.StoreID
 	// WriteLoad is in write capacity units per second.
 	WriteLoad float64
 	// Report has arrived at ReportedAt. The process has sent heartbeats without a gap since
@@ -160,6 +162,8 @@ func (v *Verdict) chooseSuspects(r Reports) {
 	chosen := map[metasrv.NodeID]bool{}
 	for i, f := range v.Findings {
 		switch isCommon := 2*affected[f.Cause] > nodes; {
+		case f.Cause == StoreUnreachable:
+			f.Suspect = f.lastSeen.Equal(r.Now) && v.isStoreReached(r, r.Nodes[f.Node].SharedStore)
 		case f.Cause == StorageFails, r.Nodes[f.Node].Drained:
 			f.Suspect = true
 		case isCommon && !f.Suspect, !chosen[f.Node] && len(chosen) >= nodes/2:
@@ -169,6 +173,17 @@ func (v *Verdict) chooseSuspects(r Reports) {
 		}
 		v.Findings[i], v.symptoms[f.Party] = f, f
 	}
+}
+
+// isStoreReached reports whether some datanode uses store without a symptom. Otherwise the store is
+// at fault, and no node is.
+func (v *Verdict) isStoreReached(r Reports, store metasrv.StoreID) bool {
+	for id, n := range r.Nodes {
+		if n.SharedStore == store && r.isCurrent(n) && v.symptoms[Party{Node: id}].Cause == 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // byUrgency puts the findings that block requests first. Among them, the newest comes first,

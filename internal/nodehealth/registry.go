@@ -85,6 +85,7 @@ func (g *Registry) RecordNode(id metasrv.NodeID, n Node) {
 func sanitize(node metasrv.NodeID, r *metasrvpb.HealthReport) *metasrvpb.HealthReport {
 	clean := &metasrvpb.HealthReport{
 		SyncTimeUs: r.GetSyncTimeUs(), Pings: r.GetPings(), IdleMs: r.GetIdleMs(), Overloaded: r.GetOverloaded(), Copying: r.GetCopying(),
+		SharedStoreError: Printable(r.GetSharedStoreError()),
 	}
 	for _, f := range head(r.GetStorageFaults()) {
 		if (f.GetRegionId() == 0) == (f.GetReplicaId() == 0) {

@@ -36,6 +36,9 @@ func (r Reports) storageSymptoms() (found []Finding) {
 			party := Party{id, metasrv.RegionID(f.GetRegionId()), metasrv.ReplicaID(f.GetReplicaId())}
 			found = append(found, Finding{Party: party, Cause: cause, Evidence: fmt.Sprintf(format, args...)})
 		}
+		if failure := n.Report.GetSharedStoreError(); failure != "" && n.SharedStore != 0 {
+			add(nil, StoreUnreachable, "%s", failure)
+		}
 		if own := n.discount(n.usualSyncTime()); own >= minSlowSyncInCopy || own >= minSlowSync && !n.Report.GetCopying() {
 			if usual := peers().medianSyncTime(n); usual > 0 && own >= slowFactor*usual {
 				add(nil, StorageSlow, "a test write takes %s, and %s on other nodes", round(n.usualSyncTime()), round(usual))

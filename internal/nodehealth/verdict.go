@@ -18,6 +18,7 @@ type Cause int
 const (
 	StorageFails Cause = iota + 1
 	StorageHangs
+	StoreUnreachable
 	CrashLoop
 	Unreachable
 	CutOff
@@ -57,6 +58,8 @@ func (f Finding) String() string {
 		return storage + " hangs: " + f.Evidence
 	case StorageSlow:
 		return storage + " is slow: " + f.Evidence
+	case StoreUnreachable:
+		return fmt.Sprintf("node %d can't use its shared store: %s", f.Node, f.Evidence)
 	case CrashLoop:
 		return fmt.Sprintf("node %d keeps crashing: %s", f.Node, f.Evidence)
 	case Unreachable:

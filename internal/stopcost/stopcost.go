@@ -15,6 +15,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
@@ -120,9 +121,27 @@ func (k *nodeCheck) keepsWriter(name string) (bool, error) {
 	}), err
 }
 
+// sharedCostFor is costFor for a region in a shared store.
+func (k *nodeCheck) sharedCostFor(route *storagepb.RouteRecord, region *storagepb.RegionRecord) string {
+	stays := func(id metasrv.NodeID) bool { return k.staying[uint64(id)] }
+	owner := observed.LeaderNode(region)
+	switch {
+	case stays(owner):
+		return ""
+	case !slices.ContainsFunc(k.cluster.PossibleOwners(route, 0), stays):
+		return "would have no datanode that reaches the shared store"
+	case k.stopping[uint64(owner)] && control.Quarantined(k.cluster.View):
+		return "would get no other owner until the quarantine ends"
+	}
+	return ""
+}
+
 // costFor returns what the stop means for region, or "" if it does no harm.
 func (k *nodeCheck) costFor(route *storagepb.RouteRecord, region *storagepb.RegionRecord) string {
 	c, left := k.cluster, uint32(0)
+	if router.IsShared(route) {
+		return k.sharedCostFor(route, region)
+	}
 	matters := func(r *storagepb.ReplicaRecord) bool { // a node that is down may still serve without a lease
 		return k.stopping[r.NodeId] && !c.HasStorageChanged(r) && (r.InSync || !c.Node(metasrv.NodeID(r.NodeId)).Down)
 	}

@@ -12,9 +12,10 @@ import (
 // MinVersion is the command version that introduced low watermarks, recoveries and forks.
 const MinVersion = 5
 
-// NeedsMinVersion reports whether c has a low watermark, a recovery or a fork.
+// NeedsMinVersion reports whether c has a low watermark, a recovery, a fork or a reassignment.
 func NeedsMinVersion(c *storagepb.RegionChange) bool {
-	return IsSet(c.GetRemoveReplica()) || c.GetElect().GetAcceptDataLoss() || c.GetRecreate() != nil || c.GetSetInSync().GetFork() != nil
+	return IsSet(c.GetRemoveReplica()) || c.GetElect().GetAcceptDataLoss() || c.GetRecreate() != nil || c.GetSetInSync().GetFork() != nil ||
+		c.GetReassign() != nil
 }
 
 // Message is a record or a command with a low watermark.

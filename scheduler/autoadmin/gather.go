@@ -170,7 +170,7 @@ func (c *clusterModel) addRoute(view state.View, route router.StoredRoute, loadH
 	}
 	regions, wanted := c.addTable(route.Table, index, origins, apply, loadHistory), route.ReplicationFactor()
 	each := catalog.ThroughputIn(catalog.TableValue(view, route.Table)).PerRegion(max(1, len(regions)))
-	abilities := route.RequiredAbilities()
+	abilities, store := route.RequiredAbilities(), route.SharedStore()
 	return route.Layouts(func(l router.Layout) {
 		if cap(c.replicaArena)-len(c.replicaArena) < len(l.Nodes) {
 			c.replicaArena = make([]int, 0, max(len(l.Nodes), replicaChunkSize))
@@ -191,7 +191,7 @@ func (c *clusterModel) addRoute(view state.View, route router.StoredRoute, loadH
 		if len(r.Replicas) < wanted {
 			r.Moved = c.now // start a cooldown, because a move would delay the repair
 		}
-		r.Abilities = abilities
+		r.Abilities, r.SharedStore = abilities, store
 		r.Reserved = placement.Throughput{RCUs: float64(each.RCUs), WCUs: float64(each.WCUs)}
 	})
 }

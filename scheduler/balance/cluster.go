@@ -3,6 +3,7 @@ package balance
 import (
 	"cmp"
 
+	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/load"
 	"github.com/metasrv/metasrv/scheduler/placement"
@@ -95,6 +96,8 @@ type Node struct {
 	Labels map[string]string
 	// Abilities are the optional features that the node supports.
 	Abilities metasrvpb.AbilitySet
+	// SharedStore is the store that the node uses, or 0.
+	SharedStore metasrv.StoreID
 	// DiskMB is the size of the node's disk, and DiskUsedMB the used part. A DiskMB of 0 means that
 	// both are unknown.
 	DiskMB, DiskUsedMB float64
@@ -137,6 +140,8 @@ type Region struct {
 	Rules []int
 	// Abilities are the abilities that the region's table requires of its nodes.
 	Abilities metasrvpb.AbilitySet
+	// SharedStore is the store with the region's data, or 0.
+	SharedStore metasrv.StoreID
 }
 
 // Rule is a placement rule: it restricts replicas or region leaders to nodes with matching labels.

@@ -11,14 +11,18 @@ import (
 func (c *Cluster) toPlacementCluster() *placement.Cluster {
 	nodes := make([]placement.Node, len(c.Nodes))
 	for i, n := range c.Nodes {
-		nodes[i] = placement.Node{Labels: n.Labels, Abilities: n.Abilities, Available: n.Live, Disk: n.DiskMB, DiskUsed: n.DiskUsedMB, Capacity: n.Throughput}
+		nodes[i] = placement.Node{
+			Labels: n.Labels, Abilities: n.Abilities, SharedStore: n.SharedStore, Available: n.Live, Disk: n.DiskMB, DiskUsed: n.DiskUsedMB, Capacity: n.Throughput,
+		}
 	}
 	return placement.New(nodes, c.Rules)
 }
 
 // toPlacementRegion converts r to a placement.Region whose Load is the load of the given replica.
 func (r *Region) toPlacementRegion(replica int) placement.Region {
-	return placement.Region{Rules: r.Rules, Abilities: r.Abilities, Replicas: r.Replicas, Size: r.MB, Reserved: r.Reserved, Load: r.throughput(replica)}
+	return placement.Region{
+		Rules: r.Rules, Abilities: r.Abilities, SharedStore: r.SharedStore, Replicas: r.Replicas, Size: r.MB, Reserved: r.Reserved, Load: r.throughput(replica),
+	}
 }
 
 // throughput returns the current load of the given replica.

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
+	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/load"
 	"github.com/metasrv/metasrv/scheduler/placement"
@@ -67,6 +68,7 @@ type nodeClass struct {
 	// rules has a byte for each placement rule, and domains the node's large failure domains.
 	rules, domains string
 	abilities      metasrvpb.AbilitySet
+	store          metasrv.StoreID
 	// restricted means that the node takes few replicas or none, however low its load is.
 	restricted bool
 }
@@ -86,7 +88,7 @@ func (p *plan) classify(nodes []int) (classes [][]int) {
 		for _, level := range levels {
 			domains = binary.AppendVarint(domains, int64(level[i]))
 		}
-		class := nodeClass{string(rules), string(domains), n.Abilities, p.isRestricted(i)}
+		class := nodeClass{string(rules), string(domains), n.Abilities, n.SharedStore, p.isRestricted(i)}
 		if _, known := positions[class]; !known {
 			positions[class] = len(classes)
 			classes = append(classes, nil)

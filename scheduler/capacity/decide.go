@@ -86,8 +86,9 @@ type Node struct {
 	Failing    string
 	FailingFor time.Duration
 
-	labels    map[string]string
-	abilities metasrvpb.AbilitySet
+	labels      map[string]string
+	abilities   metasrvpb.AbilitySet
+	sharedStore metasrv.StoreID
 	// reservable is the throughput that tables may reserve, or zero if it is unknown.
 	reservable placement.Throughput
 	// recent is the mean load of the last load window.

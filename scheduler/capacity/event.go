@@ -36,6 +36,8 @@ type eventPool struct {
 	Labels          map[string]string `json:"labels,omitempty"`
 	ForbiddenLabels []string          `json:"forbidden_labels,omitempty"`
 	Abilities       []string          `json:"abilities,omitempty"`
+	SharedStoreID   uint64            `json:"shared_store_id,omitempty,string"`
+	LocalStorage    bool              `json:"local_storage,omitempty"`
 }
 
 // forecastPoint is the expected mean utilisation at one point in time.
@@ -68,7 +70,10 @@ func encodeEvent(cluster uint64, d *metasrvpb.Decision) ([]byte, error) {
 	}
 	data.NeededNodes = d.NeededNodes
 	for _, need := range d.NeededPools {
-		p := eventPool{Count: need.Count, Zone: need.Zone, Labels: need.Labels, ForbiddenLabels: need.ForbiddenLabels}
+		p := eventPool{
+			Count: need.Count, Zone: need.Zone, Labels: need.Labels, ForbiddenLabels: need.ForbiddenLabels,
+			SharedStoreID: need.SharedStoreId, LocalStorage: need.LocalStorage,
+		}
 		for _, ability := range need.Abilities {
 			p.Abilities = append(p.Abilities, metasrvpb.AbilitiesOf(ability).String())
 		}

@@ -250,6 +250,7 @@ func nodeOf(s heartbeat.NodeStatus, w *nodeHealth) Node {
 		DiskBytes: info.GetCapacity().GetDiskBytes(), DiskUsed: s.Stat.GetDiskUsedBytes(),
 		Speed: w.relative, SlowFor: w.slowFor, Failing: w.lastFailure, FailingFor: w.failingFor,
 		labels: info.GetLabels(), abilities: metasrvpb.AbilitiesOf(info.GetAbilities()...), reservable: capacityOf(s), refusedAt: w.refusedAt,
+		sharedStore: metasrv.StoreID(info.GetSharedStoreId()),
 	}
 }
 

@@ -28,7 +28,8 @@ type selector struct {
 }
 
 func (s selector) matches(n Node) bool {
-	return s.need.Accepts(n.labels, n.abilities) && !slices.Contains(s.except, n.ID)
+	usesStore := s.need.GetSharedStoreId() == 0 || s.need.GetSharedStoreId() == uint64(n.sharedStore)
+	return s.need.Accepts(n.labels, n.abilities) && usesStore && !slices.Contains(s.except, n.ID)
 }
 
 func (s selector) key() string { return fmt.Sprint(s.need.Phrase(), s.except) }

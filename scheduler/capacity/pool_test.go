@@ -70,7 +70,7 @@ func (l *layout) cluster() Cluster {
 		for _, rule := range t.rules {
 			rules, s.rules = append(rules, len(s.rules)), append(s.rules, rule)
 		}
-		class, parts := s.classOf(rules, t.abilities, len(t.groups)), float64(t.regions)
+		class, parts := s.classOf(rules, t.abilities, 0, len(t.groups)), float64(t.regions)
 		for k, group := range t.groups {
 			for i := range t.regions {
 				r := replica{region: metasrv.NewRegionID(metasrv.TableID(id), uint32(i)), class: class, writes: t.writes / parts, bytes: t.bytes / parts}

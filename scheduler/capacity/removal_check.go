@@ -33,7 +33,7 @@ func (l *Loop) whyNotRemovable(ctx context.Context, settings decision.Settings, 
 	for i, s := range o.statuses {
 		info, reserved := s.Record.GetInfo(), throughputOf(placed[uint64(s.ID)].Reserved)
 		n := placement.Node{Labels: info.GetLabels(), Available: isLive(s) && !isLeaving(s.Record), Draining: isLeaving(s.Record)}
-		n.Abilities = metasrvpb.AbilitiesOf(info.GetAbilities()...)
+		n.Abilities, n.SharedStore = metasrvpb.AbilitiesOf(info.GetAbilities()...), metasrv.StoreID(info.GetSharedStoreId())
 		t.nodeIndexByID[s.ID], bare = i, append(bare, n)
 		n.Disk, n.DiskUsed = float64(info.GetCapacity().GetDiskBytes()), float64(s.Stat.GetDiskUsedBytes())
 		n.Capacity, n.Reserved, n.Used = capacityOf(s), reserved, reserved.Max(placement.Throughput{RCUs: s.ReadLoad, WCUs: s.Rates.WCUs})
@@ -89,15 +89,16 @@ func (t *removalSimulation) simulateTable(route router.StoredRoute) (string, err
 	if err != nil {
 		return "", err
 	}
-	rules := placement.Rules(t.settings.Rules).IndexesFor(table.ID, table.Name)
-	abilities := route.RequiredAbilities()
-	why := t.unmetConstraint(rules, abilities, wanted)
+	needs := placement.Region{
+		Rules: placement.Rules(t.settings.Rules).IndexesFor(table.ID, table.Name), Abilities: route.RequiredAbilities(), SharedStore: route.SharedStore(),
+	}
+	why := t.unmetConstraint(needs, wanted)
 	if why == "" && len(moving) > 0 && t.settings.Excludes(table.Name) {
 		why = "the table is excluded from moves"
 	}
 	reserved := throughputOf(catalog.ThroughputIn(catalog.TableValue(t.view, route.Table)).PerRegion(regions))
 	for i := 0; i < len(moving) && why == ""; i++ {
-		moving[i].Rules, moving[i].Abilities, moving[i].Reserved = rules, abilities, reserved
+		moving[i].Rules, moving[i].Abilities, moving[i].SharedStore, moving[i].Reserved = needs.Rules, needs.Abilities, needs.SharedStore, reserved
 		why = t.moveReplica(&moving[i])
 	}
 	if why == "" {
@@ -136,19 +137,19 @@ func (t *removalSimulation) readRoute(route router.StoredRoute) (wanted int, mov
 }
 
 // unmetConstraint describes a placement constraint that the removal would make unsatisfiable, given
-// the rules and the replica count. It returns "" if there is none. It ignores the current
+// a table's needs and replica count. It returns "" if there is none. It ignores the current
 // placement, which may still change.
-func (t *removalSimulation) unmetConstraint(rules []int, abilities metasrvpb.AbilitySet, wanted int) string {
-	key := fmt.Sprint(rules, abilities, wanted)
+func (t *removalSimulation) unmetConstraint(needs placement.Region, wanted int) string {
+	key := fmt.Sprint(needs.Rules, needs.Abilities, needs.SharedStore, wanted)
 	if t.checked[key] {
 		return ""
 	}
 	t.checked[key] = true
-	with, without := t.placeRegion(rules, abilities, wanted, -1), t.placeRegion(rules, abilities, wanted, t.leavingIndex)
+	with, without := t.placeRegion(needs, wanted, -1), t.placeRegion(needs, wanted, t.leavingIndex)
 	if len(without.Replicas) < len(with.Replicas) {
 		return fmt.Sprintf("it wants %d replicas, and only %d other datanodes may have one", wanted, len(without.Replicas))
 	}
-	for _, rule := range rules {
+	for _, rule := range needs.Rules {
 		if t.labelsOnly.RuleViolations(without, rule)&^t.labelsOnly.RuleViolations(with, rule) != 0 {
 			return fmt.Sprintf("the other datanodes are not enough for the placement rule %s", t.settings.Rules[rule].Name)
 		}
@@ -158,8 +159,8 @@ func (t *removalSimulation) unmetConstraint(rules []int, abilities metasrvpb.Abi
 
 // placeRegion greedily places a hypothetical region, skipping the node at index except. The result
 // has fewer than wanted replicas if too few datanodes are eligible.
-func (t *removalSimulation) placeRegion(rules []int, abilities metasrvpb.AbilitySet, wanted, except int) *placement.Region {
-	r := &placement.Region{Rules: rules, Abilities: abilities}
+func (t *removalSimulation) placeRegion(needs placement.Region, wanted, except int) *placement.Region {
+	r := &needs
 	for range wanted {
 		best, minViolated := -1, placement.Constraints(0)
 		for i, n := range t.labelsOnly.Nodes {

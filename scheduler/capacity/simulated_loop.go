@@ -149,7 +149,7 @@ func (c SimulatedCluster) survey(now time.Time, nodes []Node, writeWeight float6
 			for r := range c.Replicas(n.ID) {
 				table := r.Region.Table()
 				if classes[table] == nil {
-					classes[table] = s.classOf(r.Rules, 0, r.ReplicationFactor)
+					classes[table] = s.classOf(r.Rules, 0, 0, r.ReplicationFactor)
 				}
 				if !yield(replica{region: r.Region, class: classes[table], leads: r.Leads, reads: r.Rates.RCUs, writes: writeWeight * r.Rates.WCUs, bytes: r.Bytes}) {
 					return

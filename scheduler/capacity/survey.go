@@ -3,6 +3,7 @@ package capacity
 import (
 	"fmt"
 	"iter"
+	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -77,11 +78,13 @@ func (s *surveyor) poolOf(of selector) *pool {
 	return p
 }
 
-// classOf returns the class of the tables with these rules, abilities and replication factor.
-func (s *surveyor) classOf(rules []int, abilities metasrvpb.AbilitySet, factor int) *tableClass {
-	key := fmt.Sprint(rules, uint64(abilities), factor)
+// classOf returns the class of the tables with these rules, abilities, store and replication factor.
+func (s *surveyor) classOf(rules []int, abilities metasrvpb.AbilitySet, store metasrv.StoreID, factor int) *tableClass {
+	key := fmt.Sprint(rules, uint64(abilities), store, factor)
 	if s.classes[key] == nil {
-		s.classes[key] = s.newTableClass(rules, abilities, factor)
+		need := &metasrvpb.PoolNeed{Abilities: abilities.List(), SharedStoreId: uint64(store)}
+		need.LocalStorage = store == 0 && slices.ContainsFunc(s.nodes, func(n Node) bool { return n.sharedStore != 0 })
+		s.classes[key] = s.newTableClass(rules, need, factor)
 	}
 	return s.classes[key]
 }

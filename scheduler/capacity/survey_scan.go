@@ -94,7 +94,7 @@ func (s *surveyor) classifyTables(ctx context.Context, view state.View, rules pl
 			}
 		}
 		reserved := catalog.ThroughputIn(catalog.TableValue(view, route.Table)).PerRegion(route.Regions())
-		tables[route.Table] = surveyedTable{s.classOf(own, route.RequiredAbilities(), factor), throughputOf(reserved)}
+		tables[route.Table] = surveyedTable{s.classOf(own, route.RequiredAbilities(), route.SharedStore(), factor), throughputOf(reserved)}
 	}
 	return tables, nil
 }

@@ -24,8 +24,8 @@ type tableClass struct {
 	pinned map[metasrv.NodeID]*pool
 }
 
-func (s *surveyor) newTableClass(rules []int, abilities metasrvpb.AbilitySet, factor int) *tableClass {
-	all := selector{need: &metasrvpb.PoolNeed{Abilities: abilities.List()}}
+func (s *surveyor) newTableClass(rules []int, need *metasrvpb.PoolNeed, factor int) *tableClass {
+	all := selector{need: need}
 	leaders := all
 	var spread []string
 	var replicaRules []int

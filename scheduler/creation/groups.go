@@ -22,9 +22,9 @@ func placeTable(
 	grouped, alone := false, false
 	for i, status := range statuses {
 		grouped = grouped || loads[i].Grouped
-		alone = alone || !loads[i].Grouped && status.Role == metasrvpb.NodeRole_NODE_ROLE_DATANODE
+		alone = alone || !loads[i].Grouped && status.Role == metasrvpb.NodeRole_NODE_ROLE_DATANODE && loads[i].Info.GetSharedStoreId() == 0
 	}
-	if group == "" && (alone || !grouped) {
+	if group == "" && (alone || !grouped || req.SharedStore != 0) {
 		return scheduler.Policy{}.Place(loads, req)
 	}
 	return placeInGroups(view, group, statuses, loads, req)

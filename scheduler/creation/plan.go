@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -66,10 +67,14 @@ func (l *Loop) Plan(
 		return nil, nil, err
 	}
 	var placed [][]scheduler.Assignment
+	var store metasrv.StoreID
 	done, err = l.placer.place(ctx, view, l.Term, func(c *candidateCache) (_ observed.Counts, err error) {
 		statuses, loads := c.excludeNodes(unreachable)
+		if store, err = chooseStore(req, statuses, legacy); err != nil {
+			return nil, err
+		}
 		request := scheduler.Request{
-			Regions: len(regions), Rotation: l.placer.rotation.Add(1), AllowLegacy: legacy,
+			Regions: len(regions), Rotation: l.placer.rotation.Add(1), AllowLegacy: legacy, SharedStore: store,
 			ReservedRCUs: perReplica.RCUs, ReservedWCUs: perReplica.WCUs, Abilities: requiredAbilities(view, req),
 		}.WithRules(rules)
 		for _, request.Replicas = range replicaCounts {
@@ -90,6 +95,7 @@ func (l *Loop) Plan(
 	}
 	command = newCreateTableCommand(req, regions, placed, legacy)
 	command.UncleanFailover, command.MinInSyncReplicas = req.GetUncleanFailover(), req.GetMinInSyncReplicas()
+	command.SharedStoreId = uint64(store)
 	if view.ClusterVersion() >= router.ChangeRegionsMinVersion {
 		command.Replicas = req.GetReplicas() // older members don't know this field
 	}
@@ -102,9 +108,38 @@ func (l *Loop) Plan(
 	return command, done, nil
 }
 
+// chooseStore returns the store for a new table, or 0 if it is not shared.
+func chooseStore(req *metasrvpb.CreateRequest, statuses []heartbeat.NodeStatus, legacy bool) (metasrv.StoreID, error) {
+	switch {
+	case req.GetStorage() != metasrvpb.StorageKind_STORAGE_KIND_SHARED:
+		return 0, nil
+	case legacy:
+		return 0, router.UnsupportedOnSharedStorage("tables of the GreptimeDB protocol")
+	case req.GetSharedStoreId() != 0:
+		return metasrv.StoreID(req.GetSharedStoreId()), nil
+	}
+	var stores []uint64
+	for _, s := range statuses {
+		if id := s.Record.GetInfo().GetSharedStoreId(); id != 0 && s.State != metasrvpb.NodeState_NODE_STATE_DOWN && !slices.Contains(stores, id) {
+			stores = append(stores, id)
+		}
+	}
+	switch len(stores) {
+	case 0:
+		return 0, metasrv.ErrNoLiveDatanode.With("no live datanode uses a shared store")
+	case 1:
+		return metasrv.StoreID(stores[0]), nil
+	}
+	return 0, metasrv.InvalidArgument("shared_store_id", "is missing, but the datanodes use several stores: %s. See which: metactl node get ID",
+		strings.Trim(fmt.Sprint(stores), "[]"))
+}
+
 // replicaCountsFor returns the values of scheduler.Request.Replicas to try. A table with a minimum
 // of in-sync replicas gets one more if possible, so that a datanode can stop.
 func replicaCountsFor(view state.View, req *metasrvpb.CreateRequest, legacy bool) ([]int, error) {
+	if req.GetStorage() == metasrvpb.StorageKind_STORAGE_KIND_SHARED {
+		return []int{1}, nil
+	}
 	if n, limit := req.GetMinInSyncReplicas(), cmp.Or(req.GetReplicas(), router.MaxReplicas); n > limit {
 		return nil, metasrv.InvalidArgument("min_in_sync_replicas", "is %d, but the regions have at most %d replicas", n, limit)
 	}

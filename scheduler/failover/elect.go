@@ -17,6 +17,8 @@ type plannedElection struct {
 	change *storagepb.RegionChange
 	// newLeaderNode is the node of the elected replica.
 	newLeaderNode metasrv.NodeID
+	// newReplica is the replica that a reassignment has created.
+	newReplica uint64
 	// leaseExpiry is when the old leader's last lease expires. It is zero until lease renewal has
 	// been blocked for the region.
 	leaseExpiry time.Time
@@ -58,6 +60,7 @@ func (f *Loop) elect(ctx context.Context, batch []plannedElection) (elected int,
 	for i, r := range result.GetResults() {
 		if r.GetRefusal() == nil {
 			elected++
+			proposed[i].newReplica = r.GetReplicaId()
 			f.recordElection(proposed[i])
 			continue
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/scheduler/control"
+	"github.com/metasrv/metasrv/scheduler/internal/repair"
 )
 
 const (
@@ -56,6 +57,8 @@ type Loop struct {
 	// awaitingLeaseExpiry holds the regions whose leader is on a live node but must be replaced.
 	// Their leases are not renewed, and the election waits for them to expire.
 	awaitingLeaseExpiry map[metasrv.RegionID]expiringLease
+	// failedOpenings counts the owners that have failed to open each shared region.
+	failedOpenings repair.DamageBackoff
 	// handovers holds the regions whose leases are withheld from stopping or unfit leaders, with
 	// their nodes. nextVerdict and nextUnfitScan are when judge and planUnfitLeaders are due.
 	handovers                  map[metasrv.RegionID]metasrv.NodeID
@@ -68,7 +71,7 @@ func New(t *control.Term, m *Metrics) *Loop {
 		Term: t, metrics: m, leaderIndex: leaderIndex{source: t.Node}, scans: make(map[metasrv.NodeID]*failedNode),
 		planningBudget: maxPlanningTime, termStart: time.Now(), handovers: map[metasrv.RegionID]metasrv.NodeID{},
 		pending: pendingLeaders{}, awaitingLeaseExpiry: make(map[metasrv.RegionID]expiringLease),
-		takeovers: map[metasrv.NodeID]*Takeover{},
+		takeovers: map[metasrv.NodeID]*Takeover{}, failedOpenings: repair.DamageBackoff{},
 	}
 }
 
@@ -161,13 +164,16 @@ func (f *Loop) updateIndex(ctx context.Context, needed bool) error {
 	return f.leaderIndex.advance(ctx, f.View())
 }
 
-// failOverAndRepair replaces the region leaders on the given failed nodes and runs repair, unless
-// failover is halted. more reports that the round's time budget ran out with work remaining.
+// failOverAndRepair replaces the region leaders on the given failed nodes and runs repair. While
+// failover is halted, only shared regions are opened again on their own nodes. more reports that the round's time budget ran out with work remaining.
 func (f *Loop) failOverAndRepair(ctx context.Context, p *planner, due []metasrv.NodeID) (more bool, err error) {
 	halt, err := f.updateHalt(p)
-	if err != nil || halt.Kind != "" {
+	if err != nil {
 		f.allowLeasesExcept(nil)
 		return false, err
+	}
+	if p.halted = halt.Kind != ""; p.halted {
+		return false, f.repairRegions(ctx, p, p.absentSharedRegions())
 	}
 	f.planningTimeUsed = 0
 	for _, node := range due {

@@ -182,6 +182,7 @@ func (f *Loop) appendTableElections(p *planner, node metasrv.NodeID, s *regionSc
 // otherwise.
 func (l *regionScan) recordAwaitedNodes(p *planner, route *storagepb.RouteRecord, region *storagepb.RegionRecord) {
 	l.retrySoon = l.retrySoon || route.GetUncleanFailover() // unclean failover becomes possible once nodes are declared down
+	l.retrySoon = l.retrySoon || router.IsShared(route)     // any new node may take it
 	for _, r := range region.GetReplicas() {
 		node := metasrv.NodeID(r.GetNodeId())
 		switch {

@@ -1,6 +1,7 @@
 package failover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -47,7 +48,7 @@ type pendingLeader struct {
 
 func (l pendingLeaders) add(t plannedElection, takeover *Takeover) {
 	l[t.region()] = pendingLeader{
-		node: t.newLeaderNode, replica: metasrv.ReplicaID(t.change.GetElect().GetReplicaId()), epoch: t.change.GetLeaderEpoch() + 1,
+		node: t.newLeaderNode, replica: metasrv.ReplicaID(cmp.Or(t.newReplica, t.change.GetElect().GetReplicaId())), epoch: t.change.GetLeaderEpoch() + 1,
 		deadline: time.Now().Add(pendingLeaderTimeout), takeover: takeover,
 	}
 }

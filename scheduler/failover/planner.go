@@ -21,6 +21,8 @@ type planner struct {
 	// statuses lists all registered nodes.
 	statuses []heartbeat.NodeStatus
 	elector  *scheduler.Elector
+	// halted is true while no region may go to another node.
+	halted bool
 }
 
 // newPlanner collects the node statuses and loads for view, and returns a planner that uses them.
@@ -40,6 +42,9 @@ func (f *Loop) newPlanner(ctx context.Context, view state.View, now time.Time) (
 // planElection chooses the region's next leader and returns the planned election. If no replica can
 // lead, it returns the reason and false.
 func (p *planner) planElection(route *storagepb.RouteRecord, region *storagepb.RegionRecord) (t plannedElection, why string, ok bool) {
+	if router.IsShared(route) {
+		return p.planReassignment(route, region)
+	}
 	s := p.Succession(route, region)
 	if s.Unclean && len(s.Candidates) == 0 {
 		return plannedElection{}, router.StandstillSilent, false

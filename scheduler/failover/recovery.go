@@ -41,6 +41,9 @@ func planRecovery(c *observed.Cluster, region *storagepb.RegionRecord) recovery 
 	if router.AwaitsRestore(region) {
 		return refuseRecovery(id, "its replicas are still compared after a restore; see: metactl quarantine show")
 	}
+	if store := c.SharedStore(region); store != 0 {
+		return refuseRecovery(id, "its rows are in shared store %d, so any datanode of that store takes it over; see: metactl status", store)
+	}
 	if leader, ok := c.Registration(observed.LeaderNode(region)); ok && leader.Group != "" {
 		return refuseRecovery(id, "the writer of group %s leads it; see: metactl group elect --help", leader.Group)
 	} else if ok && !leader.KeepsLeases {

@@ -33,6 +33,12 @@ func (f *Loop) repair(ctx context.Context, p *planner) error {
 	for _, id := range f.Tracker.PendingHandovers() {
 		wanted[id] = true
 	}
+	return f.repairRegions(ctx, p, wanted)
+}
+
+// repairRegions is repair for the given regions.
+func (f *Loop) repairRegions(ctx context.Context, p *planner, wanted map[metasrv.RegionID]bool) error {
+	f.failedOpenings.Prune(p.Now)
 	f.allowLeasesExcept(wanted)
 	work, err := f.planRepairs(p, slices.Sorted(maps.Keys(wanted)))
 	if err != nil {
@@ -143,6 +149,9 @@ func (f *Loop) planLeaderReplacement(p *planner, route *storagepb.RouteRecord, r
 	leader := observed.Replica(region, region.GetLeaderReplicaId())
 	condition := p.Condition(leader)
 	gone := observed.IsMissing(condition) || condition == router.Unable
+	if gone && router.IsShared(route) && f.awaitsOwner(p, region, leader) {
+		gone = false
+	}
 	if !gone && (condition != router.Reachable || !region.GetDemoting() || procedure.OfRegion(p.View, id) != 0) {
 		f.allowLeases(id) // the leader may have recovered while a follower is still missing
 		return plannedElection{}, false

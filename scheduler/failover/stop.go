@@ -136,7 +136,11 @@ func (f *Loop) planHandover(s *stopPlan, region *storagepb.RegionRecord, limit i
 			}
 		}
 	}
-	if len(successors.Candidates) == 0 {
+	var owners []metasrv.NodeID
+	if s.SharedStore(region) != 0 {
+		owners = s.otherOwners(region)
+	}
+	if len(successors.Candidates)+len(owners) == 0 {
 		return waits
 	}
 	if f.handovers[id] == 0 && len(f.handovers)+s.promotions < limit {
@@ -147,6 +151,10 @@ func (f *Loop) planHandover(s *stopPlan, region *storagepb.RegionRecord, limit i
 	case f.handovers[id] != node:
 	case time.Now().Before(f.Tracker.WithheldLeaseExpiry(node, id)), len(s.elections) == router.MaxRegionChanges:
 		s.withheld[id] = node
+	case len(owners) > 0:
+		if t, ok := s.chooseOwner(region, owners); ok {
+			s.elections = append(s.elections, t)
+		}
 	default:
 		if t, _, ok := s.chooseSuccessor(region, successors); ok {
 			s.elections = append(s.elections, t)
@@ -203,7 +211,8 @@ func (f *Loop) commitStopPlan(ctx context.Context, s *stopPlan) error {
 		return err
 	}
 	for i, t := range s.elections {
-		if result.GetResults()[i].GetRefusal() == nil {
+		if outcome := result.GetResults()[i]; outcome.GetRefusal() == nil {
+			t.newReplica = outcome.GetReplicaId()
 			f.trackElection(t)
 		}
 	}

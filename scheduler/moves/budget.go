@@ -146,6 +146,13 @@ func isLackOfNodes(err error) bool {
 // round's budget and node loads. It fails if the budget is exhausted. replacedNode hosts the
 // replica being replaced, or is 0. asRepair is nil unless the copy is a repair.
 func (d *Loop) reserveTargetNode(obs *clusterSnapshot, region *storagepb.RegionRecord, replacedNode uint64, asRepair *repairRequest) (uint64, error) {
+	if obs.SharedStore(region) != 0 { // nothing is copied
+		to, err := obs.chooseTarget(region, scheduler.AddReplicaRequest{Leaves: metasrv.NodeID(replacedNode)}, d.plannedReplicas)
+		if err != nil {
+			return 0, err
+		}
+		return to, d.addPlannedReplica(obs, region, to)
+	}
 	source := observed.LeaderNode(region)
 	why := d.budget.WaitReason(source)
 	if asRepair != nil {
@@ -173,11 +180,16 @@ func (d *Loop) reserveTargetNode(obs *clusterSnapshot, region *storagepb.RegionR
 	if why != "" {
 		return 0, throttledError(why)
 	}
+	d.chargeCopy(obs, region, metasrv.NodeID(to))
+	return to, d.addPlannedReplica(obs, region, to)
+}
+
+// addPlannedReplica counts a new replica of region in this round's node loads.
+func (d *Loop) addPlannedReplica(obs *clusterSnapshot, region *storagepb.RegionRecord, to uint64) error {
 	reserved, err := obs.reservedThroughputPerReplica(region)
 	d.plannedReplicas.Add(observed.Counts{to: {Replicas: 1, Reserved: reserved}})
 	obs.incoming.add(to, obs.regionDemand(region), demand{})
-	d.chargeCopy(obs, region, metasrv.NodeID(to))
-	return to, err
+	return err
 }
 
 // chargeCopy charges a copy of region to this round's budget.

@@ -34,7 +34,7 @@ func (s *clusterSnapshot) newPlacementChecker(region *storagepb.RegionRecord) (c
 		return c, err
 	}
 	c.Cluster, c.region = scheduler.NewPlacementCluster(c.nodes, c.rules)
-	c.region.Abilities = s.RequiredAbilities(region)
+	c.region.Abilities, c.region.SharedStore = s.RequiredAbilities(region), s.SharedStore(region)
 	for i := range c.Nodes {
 		c.Nodes[i].Used = c.Nodes[i].Reserved
 	}

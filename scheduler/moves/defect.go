@@ -9,6 +9,7 @@ import (
 	"github.com/metasrv/metasrv/internal/nodehealth"
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
@@ -29,6 +30,9 @@ type defect struct {
 // New replicas copy from the region leader, so a region without a leader must wait for failover. A
 // region is never repaired if its leader's node doesn't use leases or belongs to a group.
 func (d *Loop) findDefects(obs *clusterSnapshot, route *storagepb.RouteRecord, region *storagepb.RegionRecord) (defects []defect) {
+	if router.IsShared(route) { // failover gives it another owner
+		return nil
+	}
 	id, count := metasrv.RegionID(region.RegionId), 0
 	for _, r := range region.Replicas {
 		if r.Learner && procedure.OfRegion(obs.View, id) != 0 {

@@ -14,6 +14,7 @@ import (
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler"
 	"github.com/metasrv/metasrv/scheduler/internal/repair"
 	"github.com/metasrv/metasrv/scheduler/observed"
@@ -113,13 +114,15 @@ func (d *Loop) checkCapacityForDrain(ctx context.Context, node metasrv.NodeID) e
 			return err
 		}
 		rules, _ := obs.Rules(stored.Table) // chooseTarget returns the error
-		tableKind := fmt.Sprint(route.RequiredAbilities, scheduler.FormatLabelRules(rules))
+		tableKind := fmt.Sprint(route.RequiredAbilities, route.SharedStoreId, scheduler.FormatLabelRules(rules))
 		for _, region := range route.Regions {
 			if observed.ReplicaOn(region, uint64(node)) == nil || procedure.OfRegion(obs.View, metasrv.RegionID(region.RegionId)) != 0 {
 				continue
 			}
 			size := regionBytes(obs.Cluster, region)
-			bytes += size
+			if !router.IsShared(route) {
+				bytes += size
+			}
 			if kind := fmt.Sprint(tableKind, obs.countLiveNodes(region), bits.Len64(size>>30)); !probed[kind] && len(probed) < maxDrainProbes {
 				request := scheduler.AddReplicaRequest{Leaves: node, Ceiling: obs.drainCeiling(region, node)}
 				probed[kind], maxDiskRatio = true, max(maxDiskRatio, cmp.Or(request.Ceiling.Disk, placement.DiskFullRatio))

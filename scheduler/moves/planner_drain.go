@@ -65,7 +65,7 @@ func (drainPlanner) nextSubprocedure(d *Loop, obs *clusterSnapshot, spec *storag
 			}, next.ReplicaId, nil
 		}
 	}
-	if err := obs.checkCopySource(region); err != nil {
+	if err := obs.checkCopySource(region); err != nil && obs.SharedStore(region) == 0 {
 		return nil, 0, err
 	}
 	to, err := d.reserveTargetNode(obs, region, spec.NodeId, nil)

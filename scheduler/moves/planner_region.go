@@ -22,7 +22,9 @@ func (regionPlanner) plan(d *Loop, obs *clusterSnapshot, r *storagepb.ProcedureR
 	report := v.Report
 	v.Report = func(replica *storagepb.ReplicaRecord) procedure.Report {
 		found := report(replica)
-		if replica.ReplicaId == r.TargetReplicaId {
+		if v.Shared {
+			found.Stuck = d.Tracker.LastInstructionError(metasrv.NodeID(replica.NodeId), metasrv.ReplicaID(replica.ReplicaId))
+		} else if replica.ReplicaId == r.TargetReplicaId {
 			found.Stuck = d.stuckReason(obs, region, replica, true)
 		}
 		return found

@@ -41,6 +41,8 @@ func (removeNodePlanner) plan(d *Loop, obs *clusterSnapshot, r *storagepb.Proced
 		replica := observed.ReplicaOn(region, r.Spec.NodeId)
 		available, expected := obs.countOtherInSyncReplicas(region, replica)
 		switch {
+		case obs.SharedStore(region) != 0: // any other datanode of the store can get it
+			waits++
 		case router.AwaitsRestore(region):
 			lost++
 		case replica.ReplicaId != region.LeaderReplicaId && (available > 0 || !replica.InSync || obs.IsPermanentlyLost(replica)):

@@ -113,7 +113,7 @@ func CheckNoUnlistedData(c *observed.Cluster, record *storagepb.NodeRecord) erro
 // mayHaveOrphanedReplicas reports whether the datanode may host replicas that are missing from the
 // metadata after a restore.
 func mayHaveOrphanedReplicas(c *observed.Cluster, record *storagepb.NodeRecord) bool {
-	if heartbeat.RoleOf(record) != metasrvpb.NodeRole_NODE_ROLE_DATANODE {
+	if heartbeat.RoleOf(record) != metasrvpb.NodeRole_NODE_ROLE_DATANODE || record.GetInfo().GetSharedStoreId() != 0 {
 		return false
 	}
 	id := metasrv.NodeID(record.GetPeer().GetId())
@@ -169,7 +169,7 @@ func (s *clusterSnapshot) regionsWithLastReplicaOn(node metasrv.NodeID) (first [
 // unavailable in-sync replicas count as complete, because a removal waits for them.
 func (s *clusterSnapshot) isLastCompleteReplica(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) bool {
 	available, expected := s.countOtherInSyncReplicas(region, r)
-	return r.InSync && !s.IsPermanentlyLost(r) && available+expected == 0
+	return r.InSync && !s.IsPermanentlyLost(r) && available+expected == 0 && s.SharedStore(region) == 0
 }
 
 // countOtherInSyncReplicas counts the in-sync replicas of region other than except, by the same

@@ -56,7 +56,7 @@ func runningProcedures(v state.View) (running []*storagepb.ProcedureRecord, err 
 func (s *clusterSnapshot) procedureView(region *storagepb.RegionRecord, leaseOver bool) procedure.View {
 	unclean := s.allowsUncleanFailover(metasrv.RegionID(region.GetRegionId()).Table())
 	return procedure.View{
-		Region: region, Now: s.loop.Now(), Node: s.Node, Lost: s.HasStorageChanged, Gone: s.IsPermanentlyLost, LeaseOver: leaseOver,
+		Region: region, Shared: s.SharedStore(region) != 0, Now: s.loop.Now(), Node: s.Node, Lost: s.HasStorageChanged, Gone: s.IsPermanentlyLost, LeaseOver: leaseOver,
 		Prefer: func(eligible []*storagepb.ReplicaRecord) *storagepb.ReplicaRecord {
 			return s.bestLeader(region, eligible)
 		},

@@ -42,6 +42,9 @@ func (s *clusterSnapshot) commandForRequest(req *metasrvpb.StartProcedureRequest
 // id, or 0 if that replica doesn't exist yet.
 func (s *clusterSnapshot) commandForSpec(spec *storagepb.ProcedureSpec, target uint64) (*storagepb.CreateProcedure, error) {
 	step := procedure.FirstStep(spec.Kind)
+	if spec.RegionId != 0 && s.SharedStore(&storagepb.RegionRecord{RegionId: spec.RegionId}) != 0 {
+		step = metasrvpb.ProcedureStep_PROCEDURE_STEP_DEMOTE // there is nothing to copy
+	}
 	limits := s.stepTimeouts()
 	total, err := plannerOf(spec).replicasLeft(s, spec)
 	return &storagepb.CreateProcedure{
@@ -162,6 +165,10 @@ func (s *clusterSnapshot) transferSpec(r *metasrvpb.TransferRegionLeader) (*stor
 	if err != nil {
 		return nil, 0, err
 	}
+	if s.SharedStore(region) != 0 {
+		spec, err := s.migrateSpec(&metasrvpb.MigrateRegion{RegionId: r.GetRegionId(), ToNodeId: r.GetToNodeId()})
+		return spec, 0, err
+	}
 	target := s.chooseNextLeader(region)
 	if r.GetToNodeId() != 0 {
 		if target, err = s.requireReplica(region, r.GetToNodeId()); err != nil {
@@ -194,6 +201,9 @@ func (s *clusterSnapshot) addReplicaSpec(r *metasrvpb.AddRegionReplica) (*storag
 	if err != nil {
 		return nil, err
 	}
+	if s.SharedStore(region) != 0 {
+		return nil, router.UnsupportedOnSharedStorage("further replicas")
+	}
 	if len(region.Replicas) >= router.MaxReplicas {
 		return nil, metasrv.InvalidArgument("region_id", "%s has %d replicas, which is the most", metasrv.RegionID(region.RegionId), len(region.Replicas))
 	}
@@ -207,6 +217,9 @@ func (s *clusterSnapshot) removeReplicaSpec(r *metasrvpb.RemoveRegionReplica) (*
 	region, err := s.requireRegion(r.GetRegionId())
 	if err != nil {
 		return nil, err
+	}
+	if s.SharedStore(region) != 0 {
+		return nil, router.UnsupportedOnSharedStorage("removing the only replica of a region. To move it: metactl region migrate")
 	}
 	if router.AwaitsRestore(region) {
 		return nil, router.AwaitsRestoreError(metasrv.RegionID(region.RegionId))

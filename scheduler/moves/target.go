@@ -87,7 +87,11 @@ func (s *clusterSnapshot) chooseTarget(region *storagepb.RegionRecord, request s
 		return 0, err
 	}
 	request.ReservedRCUs, request.ReservedWCUs = each.RCUs, each.WCUs
-	request.Abilities = s.RequiredAbilities(region)
+	request.Abilities, request.SharedStore = s.RequiredAbilities(region), s.SharedStore(region)
+	if request.SharedStore != 0 {
+		request.Bytes = 0
+		nodes = slices.DeleteFunc(nodes, func(n scheduler.NodeLoad) bool { return s.Node(n.ID).Fault != "" || s.Tracker.IsStopping(n.ID) })
+	}
 	request.Shared = map[metasrv.NodeID]int{}
 	stays := func(r *storagepb.ReplicaRecord) bool {
 		return r.NodeId != uint64(request.Leaves) && slices.Contains(request.Have, metasrv.NodeID(r.NodeId))

@@ -62,9 +62,10 @@ type Cluster struct {
 	procedureNodes map[metasrv.NodeID]procedure.Node
 	// schedulerSettings caches the result of SchedulerSettings.
 	schedulerSettings decision.Settings
-	// abilities caches the last result of RequiredAbilities, which was for abilitiesTable.
-	abilities      metasrvpb.AbilitySet
-	abilitiesTable metasrv.TableID
+	// needs caches the last result of needsOf.
+	needs tableNeeds
+	// storeNodes caches StoreNodes.
+	storeNodes map[metasrv.StoreID][]heartbeat.NodeStatus
 }
 
 // cachedNode holds a node's address, registration and liveness.
@@ -237,6 +238,9 @@ func (c *Cluster) Node(id metasrv.NodeID) procedure.Node {
 	n := procedure.Node{}
 	if status, err := c.Tracker.Node(c.View, id, c.Now); err == nil {
 		n = toProcedureNode(status)
+		if f := c.verdict.WorstSymptom(nodehealth.Party{Node: id}); f.BlocksRequests() {
+			n.Fault = f.String()
+		}
 		n.Unheard = n.Unheard && !c.Tracker.HasFailed(id, c.Now)
 	}
 	c.procedureNodes[id] = n

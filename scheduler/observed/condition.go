@@ -43,7 +43,7 @@ func (c *Cluster) Condition(replica *storagepb.ReplicaRecord) router.Condition {
 		switch {
 		case absence.SetBack:
 			return router.SetBack
-		case absence.For < c.Tracker.Config().DownAfter && c.Damage(replica) == "":
+		case absence.Opening, absence.For < c.Tracker.Config().DownAfter && c.Damage(replica) == "":
 			return router.Opening
 		}
 		return router.Absent

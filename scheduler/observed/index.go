@@ -56,12 +56,15 @@ func (p *Counter) copyIndex(ctx context.Context) (*Index, error) {
 }
 
 // Totals returns the number of regions in PUBLIC tables, and the minimum replica count among them.
-// The replicas that each write needs count as one. The minimum is -1 if there are no regions.
+// The replicas that each write needs count as one. The minimum leaves out shared tables, and is -1
+// if there are no others.
 func (x *Index) Totals() (regions uint64, minReplicas int) {
 	minReplicas = -1
 	x.tables.Scan(func(id metasrv.TableID, table routeSummary) bool {
-		if !x.nonPublic[id] && table.regions > 0 {
-			regions += uint64(table.regions)
+		if x.nonPublic[id] || table.regions == 0 {
+			return true
+		}
+		if regions += uint64(table.regions); !table.shared {
 			minReplicas = minIgnoringUnknown(minReplicas, failuresToStopWrites(int(table.minReplicas), uint32(table.minInSync)))
 		}
 		return true

@@ -24,7 +24,7 @@ type Problems struct {
 func (c *Cluster) Problems(paused string) Problems {
 	health := router.Health{
 		Condition: c.Condition, Succession: c.Succession, Storage: c.EarlierStorage, Paused: paused,
-		Refusal: c.instructionError, Unreporting: c.OmitsReplicaReport,
+		Refusal: c.instructionError, Unreporting: c.OmitsReplicaReport, HasNextOwner: c.hasNextOwner,
 	}
 	if c.Tracker != nil {
 		health.Silence = func(node uint64) time.Duration { return c.Tracker.Silence(c.nodes[metasrv.NodeID(node)], c.Now) }

@@ -43,6 +43,10 @@ func (c *Cluster) NewRegionHealthCounter(paused bool) *RegionHealthCounter {
 
 // Add adds the regions of a PUBLIC table to the count.
 func (u *RegionHealthCounter) Add(route *storagepb.RouteRecord) {
+	if router.IsShared(route) {
+		u.addShared(route)
+		return
+	}
 	wanted := int(router.ReplicationFactor(route))
 	for _, region := range route.GetRegions() {
 		complete := u.countAvailableInSync(region)

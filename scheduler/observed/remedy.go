@@ -26,6 +26,8 @@ var remedyKindsByEffort = []metasrvpb.RegionStep{
 	metasrvpb.RegionStep_REGION_STEP_COMPARE_REPLICAS,
 	metasrvpb.RegionStep_REGION_STEP_AWAIT_NODE,
 	metasrvpb.RegionStep_REGION_STEP_START_NODE,
+	metasrvpb.RegionStep_REGION_STEP_START_STORE_NODE,
+	metasrvpb.RegionStep_REGION_STEP_FIX_STORE,
 	metasrvpb.RegionStep_REGION_STEP_FIX_NODE,
 	metasrvpb.RegionStep_REGION_STEP_RETURN_STORAGE,
 	metasrvpb.RegionStep_REGION_STEP_MEND_DISK,

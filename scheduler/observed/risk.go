@@ -47,7 +47,7 @@ func (x *Index) Risks(ctx context.Context, nodes []heartbeat.NodeStatus) (r Risk
 		zone := n.Record.GetInfo().GetLabels()["zone"]
 		zones[uint64(n.ID)], down[uint64(n.ID)] = zone, n.State == metasrvpb.NodeState_NODE_STATE_DOWN || hasFailingDisk(n)
 		if zone != "" && n.Role == metasrvpb.NodeRole_NODE_ROLE_DATANODE && n.State == metasrvpb.NodeState_NODE_STATE_LIVE &&
-			n.Record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED && n.Record.GetInfo().GetGroup() == "" {
+			n.Record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED && n.Record.GetInfo().GetGroup() == "" && n.Record.GetInfo().GetSharedStoreId() == 0 {
 			open = append(open, n)
 		}
 	}
@@ -145,7 +145,7 @@ func (r *Risks) addBlockedDrops(v state.View, down map[uint64]bool) error {
 		if err != nil {
 			return err
 		}
-		if node := nodeBlockingDrop(route, down); node != 0 {
+		if node := nodeBlockingDrop(route, down); node != 0 && !router.IsShared(route) {
 			r.Undropped, r.Node = r.Undropped+1, node
 		}
 	}

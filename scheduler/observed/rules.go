@@ -31,11 +31,28 @@ func (c *Cluster) Rules(id metasrv.TableID) ([]placement.Rule, error) {
 	return placement.Rules(settings.Rules).For(table.ID, table.Name), nil
 }
 
+// tableNeeds is what a table requires of its datanodes.
+type tableNeeds struct {
+	table     metasrv.TableID
+	abilities metasrvpb.AbilitySet
+	store     metasrv.StoreID
+}
+
+func (c *Cluster) needsOf(region *storagepb.RegionRecord) tableNeeds {
+	table := metasrv.RegionID(region.GetRegionId()).Table()
+	if table != c.needs.table { // callers go through the regions of one table after the other
+		route := router.Stored(c.View, table)
+		c.needs = tableNeeds{table, route.RequiredAbilities(), route.SharedStore()}
+	}
+	return c.needs
+}
+
 // RequiredAbilities returns the abilities that the table of region requires of its datanodes.
 func (c *Cluster) RequiredAbilities(region *storagepb.RegionRecord) metasrvpb.AbilitySet {
-	table := metasrv.RegionID(region.GetRegionId()).Table()
-	if table != c.abilitiesTable { // callers go through the regions of one table after the other
-		c.abilitiesTable, c.abilities = table, router.Stored(c.View, table).RequiredAbilities()
-	}
-	return c.abilities
+	return c.needsOf(region).abilities
+}
+
+// SharedStore returns the store with the data of region, or 0 if its replicas have it.
+func (c *Cluster) SharedStore(region *storagepb.RegionRecord) metasrv.StoreID {
+	return c.needsOf(region).store
 }

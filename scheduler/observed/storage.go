@@ -48,7 +48,7 @@ func LostReplicas(ctx context.Context, view state.View, record *storagepb.NodeRe
 		if err = cmp.Or(err, ctx.Err()); err != nil {
 			return 0, err
 		}
-		if !stored.HasReplicaOn(id) {
+		if !stored.HasReplicaOn(id) || stored.SharedStore() != 0 {
 			continue
 		}
 		if err := stored.Decode(route); err != nil {

@@ -38,6 +38,8 @@ type routeSummary struct {
 	// replicas is the replication factor. minInSync and minIsExplicit are the router.MinInSync.
 	replicas, minInSync uint8
 	minIsExplicit       bool
+	// shared is true if the table is in a shared store.
+	shared bool
 }
 
 // nodeHash is a 16-bit hash of a node id. Collisions only cause false positives in searches.
@@ -88,6 +90,7 @@ func (x *routeSummaries) add(route router.StoredRoute) error {
 	factor, minimum := cmp.Or(route.ReplicationFactor(), minReplicas), route.MinInSync()
 	s.settled = s.settled && s.regions > 0 && minReplicas >= factor
 	s.replicas, s.minInSync, s.minIsExplicit = uint8(factor), uint8(minimum.Replicas), minimum.Explicit
+	s.shared = required&metasrvpb.AbilitiesOf(metasrvpb.Ability_ABILITY_SHARED_STORAGE) != 0
 	x.tables.Load(route.Table, s) // like Set, but faster for ascending ids
 	return err
 }

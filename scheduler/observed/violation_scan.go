@@ -26,7 +26,7 @@ func (s *violationScan) addTable(name metasrv.TableName, stored router.StoredRou
 	if err := stored.Decode(&s.route); err != nil {
 		return err
 	}
-	s.region.Abilities = router.RequiredAbilities(&s.route)
+	s.region.Abilities, s.region.SharedStore = router.RequiredAbilities(&s.route), metasrv.StoreID(s.route.SharedStoreId)
 	// Within a table, UnsatisfiableReason's result depends only on the rule and the replica count.
 	// Record the count last checked for each rule, to skip repeated calls.
 	checked := make([]int, len(s.violations))

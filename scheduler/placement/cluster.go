@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"sync"
 
+	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -32,6 +33,8 @@ type Node struct {
 	Draining bool
 	// Abilities are the optional features that the node supports.
 	Abilities metasrvpb.AbilitySet
+	// SharedStore is the store that the node uses, or 0.
+	SharedStore metasrv.StoreID
 	// Disk is the size of the node's disk, or 0 if it is unknown. DiskUsed has the same unit.
 	Disk, DiskUsed float64
 	// Capacity is the node's maximum throughput, or 0 if unknown. Reserved is the throughput that
@@ -40,8 +43,10 @@ type Node struct {
 	Capacity, Reserved, Used Throughput
 }
 
-// supports reports whether n has the abilities that r requires.
-func (n *Node) supports(r *Region) bool { return r.Abilities&^n.Abilities == 0 }
+// supports reports whether n has the abilities and the store that r requires.
+func (n *Node) supports(r *Region) bool {
+	return r.Abilities&^n.Abilities == 0 && r.SharedStore == n.SharedStore
+}
 
 // IsOverbooked reports whether the node's reserved throughput exceeds its capacity.
 func (n *Node) IsOverbooked() bool { return n.isOverbookedFor(n.Reserved) }
@@ -66,6 +71,8 @@ type Region struct {
 	Rules []int
 	// Abilities are the abilities that the region's table requires of its nodes.
 	Abilities metasrvpb.AbilitySet
+	// SharedStore is the store with the region's data, or 0.
+	SharedStore metasrv.StoreID
 	// Replicas lists the indexes of the nodes that host a replica, leader first.
 	Replicas []int
 	// Size is the size of a replica, in the unit of Node.Disk.
@@ -207,7 +214,7 @@ type usableDomains struct {
 
 func (c *Cluster) usableDomainsFor(r *Region) *usableDomains {
 	var buf [32]byte
-	key := binary.AppendUvarint(buf[:0], uint64(r.Abilities))
+	key := binary.AppendUvarint(binary.AppendUvarint(buf[:0], uint64(r.Abilities)), uint64(r.SharedStore))
 	for _, i := range r.Rules {
 		key = binary.AppendVarint(key, int64(i))
 	}

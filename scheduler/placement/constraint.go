@@ -30,7 +30,8 @@ const (
 	DiskSpace
 	// NotDraining requires a node to be neither draining nor drained.
 	NotDraining
-	// Abilities requires a node to have the abilities that the region's table requires.
+	// Abilities requires a node to have the abilities and the store that the region's table
+	// requires.
 	Abilities
 )
 

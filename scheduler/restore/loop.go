@@ -47,11 +47,13 @@ type Loop struct {
 	// renamedCacheValid reports whether the cache is current.
 	renamedTables     atomic.Pointer[[]metasrv.TableID]
 	renamedCacheValid atomic.Bool
+	listings          storeListings
 }
 
 // New returns the restore reconciliation loop for term t.
 func New(t *control.Term) *Loop {
 	l := &Loop{Term: t, roundLock: make(chan struct{}, 1), namesReserved: make(chan struct{})}
+	l.listings.byStore = map[metasrv.StoreID]storeListing{}
 	l.markNamesReserved = sync.OnceFunc(func() { close(l.namesReserved) })
 	if view := t.View(); state.RestoredAt(view) == 0 || !control.Quarantined(view) {
 		l.markNamesReserved()
@@ -135,7 +137,8 @@ func (l *Loop) reconcileOnce(ctx context.Context, loss *acceptedLoss) (busy bool
 	now, listed, waits := time.Now(), l.Tracker.InventorySummaries(), false
 	var nodes *storagepb.RestoreTables
 	l.Node.Glance(func(v state.View) {
-		nodes, waits = newRecordOrphansCommand(v, listed), router.HasUnreconciledTables(v) || router.HasUnverifiedTables(v)
+		nodes = newRecordOrphansCommand(v, listed)
+		waits = router.HasUnreconciledTables(v) || router.HasUnverifiedTables(v) || len(uncomparedStores(v, slices.Collect(maps.Keys(listed)))) > 0
 	})
 	var findings map[metasrv.TableID]*tableInspection
 	var s *inventoryScan
@@ -143,6 +146,7 @@ func (l *Loop) reconcileOnce(ctx context.Context, loss *acceptedLoss) (busy bool
 		if s, findings, err = l.inspectTables(ctx, l.View(), now); err != nil {
 			return false, err
 		}
+		nodes.KnownNodes = append(nodes.KnownNodes, s.comparedNodes...)
 	}
 	l.Tracker.KeepDescriptions(func(id metasrv.TableID) bool { return findings[id] != nil })
 	orphans, adopting := uint64(0), s != nil && s.awaitsInventory
@@ -186,7 +190,7 @@ func newRecordOrphansCommand(v state.View, listed map[metasrv.NodeID]heartbeat.I
 	cmd := &storagepb.RestoreTables{}
 	for _, id := range slices.Sorted(maps.Keys(listed)) {
 		switch restored, err := router.RestoredNode(v, id); {
-		case err != nil, restored != nil && (listed[id].Empty || listed[id].Kept == restored.MayHaveOrphans):
+		case err != nil, storeOf(v, id) != 0, restored != nil && (listed[id].Empty || listed[id].Kept == restored.MayHaveOrphans):
 		case listed[id].Kept:
 			cmd.OrphanNodes = append(cmd.OrphanNodes, uint64(id))
 		default:
@@ -222,7 +226,7 @@ func (l *Loop) inspectTables(ctx context.Context, view state.View, now time.Time
 			findings[id] = f
 		}
 	}
-	return s, findings, nil
+	return s, findings, l.inspectSharedTables(ctx, s, findings, now)
 }
 
 // buildCommands batches the changes in findings into RestoreTables commands. Higher table ids come

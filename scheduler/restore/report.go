@@ -42,6 +42,12 @@ func (l *Loop) Report(ctx context.Context, view state.View, limit int) (*metasrv
 			report.ReportedNodes++
 		}
 	}
+	for _, id := range s.sharedNodes {
+		if _, listed := l.Tracker.Inventory(id, time.Now()); listed {
+			report.ReportedNodes++
+		}
+	}
+	report.WaitingStores = slices.Sorted(slices.Values(s.unlistedStores))
 	for _, f := range findings {
 		switch f.state {
 		case stateWaiting:

@@ -36,6 +36,15 @@ type inventoryScan struct {
 	awaitsInventory, awaitsLiveNode bool
 	// nodesByTable maps each table that needs inspection to the datanodes that report it.
 	nodesByTable map[metasrv.TableID][]metasrv.NodeID
+
+	// sharedNodes have shared stores, and sharedTables wait in such stores. The fields above leave
+	// both out.
+	sharedNodes  []metasrv.NodeID
+	sharedTables []metasrv.TableID
+	// comparedNodes are the sharedNodes whose stores have no unknown tables. unlistedStores says
+	// what each store without a listing waits for.
+	comparedNodes  []uint64
+	unlistedStores []string
 }
 
 // tableReporter is the part of heartbeat.Tracker that has the reports about a table.
@@ -75,7 +84,11 @@ func newInventoryScan(view state.View, t *heartbeat.Tracker, now time.Time) (*in
 		if err != nil {
 			return nil, err
 		}
-		s.nodesByTable[table] = nil
+		if router.Stored(view, table).SharedStore() != 0 {
+			s.sharedTables = append(s.sharedTables, table)
+		} else {
+			s.nodesByTable[table] = nil
+		}
 	}
 	statuses, err := t.Nodes(view, now)
 	if err != nil {
@@ -84,6 +97,10 @@ func newInventoryScan(view state.View, t *heartbeat.Tracker, now time.Time) (*in
 	tables := map[metasrv.NodeID][]metasrv.TableID{}
 	for _, status := range statuses {
 		if status.Role != metasrvpb.NodeRole_NODE_ROLE_DATANODE {
+			continue
+		}
+		if status.Record.GetInfo().GetSharedStoreId() != 0 {
+			s.sharedNodes = append(s.sharedNodes, status.ID)
 			continue
 		}
 		inventory, listed := t.Inventory(status.ID, now)

@@ -1516,8 +1516,10 @@ type RestoreReport struct {
 	// Datanodes that have not registered since the restore, but that other datanodes name. Tables
 	// wait for them.
 	UnregisteredNodes []uint64 `protobuf:"varint,7,rep,packed,name=unregistered_nodes,json=unregisteredNodes,proto3" json:"unregistered_nodes,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// For each shared store whose tables are not known yet, what it waits for. For display.
+	WaitingStores []string `protobuf:"bytes,8,rep,name=waiting_stores,json=waitingStores,proto3" json:"waiting_stores,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RestoreReport) Reset() {
@@ -1595,6 +1597,13 @@ func (x *RestoreReport) GetReportedNodes() uint64 {
 func (x *RestoreReport) GetUnregisteredNodes() []uint64 {
 	if x != nil {
 		return x.UnregisteredNodes
+	}
+	return nil
+}
+
+func (x *RestoreReport) GetWaitingStores() []string {
+	if x != nil {
+		return x.WaitingStores
 	}
 	return nil
 }
@@ -2175,7 +2184,7 @@ const file_metasrv_v1_maintenance_proto_rawDesc = "" +
 	"\x0fnext_page_token\x18\x14 \x01(\tR\rnextPageToken\x121\n" +
 	"\x06report\x18\x15 \x01(\v2\x19.metasrv.v1.RestoreReportR\x06report\x12,\n" +
 	"\x0frestored_tokens\x18\x16 \x01(\x04H\x00R\x0erestoredTokens\x88\x01\x01B\x12\n" +
-	"\x10_restored_tokens\"\xb8\x02\n" +
+	"\x10_restored_tokens\"\xdf\x02\n" +
 	"\rRestoreReport\x121\n" +
 	"\x06tables\x18\x01 \x03(\v2\x19.metasrv.v1.RestoredTableR\x06tables\x12%\n" +
 	"\x0eomitted_tables\x18\x02 \x01(\x04R\romittedTables\x12'\n" +
@@ -2183,7 +2192,8 @@ const file_metasrv_v1_maintenance_proto_rawDesc = "" +
 	"\x0forphaned_tables\x18\x04 \x01(\x04R\x0eorphanedTables\x12%\n" +
 	"\x0ewaiting_groups\x18\x05 \x03(\tR\rwaitingGroups\x12%\n" +
 	"\x0ereported_nodes\x18\x06 \x01(\x04R\rreportedNodes\x12-\n" +
-	"\x12unregistered_nodes\x18\a \x03(\x04R\x11unregisteredNodes\"\xed\x03\n" +
+	"\x12unregistered_nodes\x18\a \x03(\x04R\x11unregisteredNodes\x12%\n" +
+	"\x0ewaiting_stores\x18\b \x03(\tR\rwaitingStores\"\xed\x03\n" +
 	"\rRestoredTable\x12\x19\n" +
 	"\btable_id\x18\x01 \x01(\x04R\atableId\x124\n" +
 	"\n" +

@@ -1,6 +1,7 @@
 package metasrvpb
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -19,6 +20,9 @@ func (x *PoolNeed) Accepts(labels map[string]string, abilities AbilitySet) bool 
 			return false
 		}
 	}
+	if x.GetLocalStorage() && abilities&AbilitiesOf(Ability_ABILITY_SHARED_STORAGE) != 0 {
+		return false
+	}
 	return (x.GetZone() == "" || x.GetZone() == labels["zone"]) && AbilitiesOf(x.GetAbilities()...)&^abilities == 0
 }
 
@@ -33,6 +37,12 @@ func (x *PoolNeed) Phrase() string {
 	}
 	if len(x.GetAbilities()) > 0 {
 		required = append(required, AbilitiesOf(x.GetAbilities()...).Phrase())
+	}
+	if x.GetSharedStoreId() != 0 {
+		required = append(required, fmt.Sprint("shared store ", x.GetSharedStoreId()))
+	}
+	if x.GetLocalStorage() {
+		required = append(required, "local storage")
 	}
 	if len(required) > 0 {
 		parts = append(parts, "with "+strings.Join(required, " and "))

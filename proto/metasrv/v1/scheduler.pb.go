@@ -1297,7 +1297,11 @@ type PoolNeed struct {
 	Datanodes uint32 `protobuf:"varint,7,opt,name=datanodes,proto3" json:"datanodes,omitempty"`
 	// What they could serve together, in read capacity units per second. If the disks are the cause,
 	// the bytes of replicas that they could hold. metasrv judges the added datanodes against it.
-	Capacity      float64 `protobuf:"fixed64,8,opt,name=capacity,proto3" json:"capacity,omitempty"`
+	Capacity float64 `protobuf:"fixed64,8,opt,name=capacity,proto3" json:"capacity,omitempty"`
+	// The shared store that they must use, or 0.
+	SharedStoreId uint64 `protobuf:"varint,9,opt,name=shared_store_id,json=sharedStoreId,proto3" json:"shared_store_id,omitempty"`
+	// They must not use a shared store. Only set if some datanode does.
+	LocalStorage  bool `protobuf:"varint,10,opt,name=local_storage,json=localStorage,proto3" json:"local_storage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1386,6 +1390,20 @@ func (x *PoolNeed) GetCapacity() float64 {
 		return x.Capacity
 	}
 	return 0
+}
+
+func (x *PoolNeed) GetSharedStoreId() uint64 {
+	if x != nil {
+		return x.SharedStoreId
+	}
+	return 0
+}
+
+func (x *PoolNeed) GetLocalStorage() bool {
+	if x != nil {
+		return x.LocalStorage
+	}
+	return false
 }
 
 // Alternative is a change that was compared with a decision.
@@ -3080,7 +3098,7 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\x05cause\x18\x1b \x01(\x0e2\x17.metasrv.v1.AdviceCauseR\x05cause\x12&\n" +
 	"\x0fother_region_id\x18\x1c \x01(\x04R\rotherRegionId\x12!\n" +
 	"\fneeded_nodes\x18\x1d \x01(\rR\vneededNodes\x127\n" +
-	"\fneeded_pools\x18\x1e \x03(\v2\x14.metasrv.v1.PoolNeedR\vneededPools\"\xf0\x02\n" +
+	"\fneeded_pools\x18\x1e \x03(\v2\x14.metasrv.v1.PoolNeedR\vneededPools\"\xbd\x03\n" +
 	"\bPoolNeed\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\x12\x12\n" +
 	"\x04zone\x18\x02 \x01(\tR\x04zone\x128\n" +
@@ -3089,7 +3107,10 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\tabilities\x18\x05 \x03(\x0e2\x13.metasrv.v1.AbilityR\tabilities\x12-\n" +
 	"\x05cause\x18\x06 \x01(\x0e2\x17.metasrv.v1.AdviceCauseR\x05cause\x12\x1c\n" +
 	"\tdatanodes\x18\a \x01(\rR\tdatanodes\x12\x1a\n" +
-	"\bcapacity\x18\b \x01(\x01R\bcapacity\x1a9\n" +
+	"\bcapacity\x18\b \x01(\x01R\bcapacity\x12&\n" +
+	"\x0fshared_store_id\x18\t \x01(\x04R\rsharedStoreId\x12#\n" +
+	"\rlocal_storage\x18\n" +
+	" \x01(\bR\flocalStorage\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xac\x01\n" +

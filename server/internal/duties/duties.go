@@ -96,7 +96,8 @@ func (r *LeaderLoopRunner) Run(ctx context.Context, l raftfsm.Leadership) error 
 		Term:      term,
 		Limits:    tablelimit.NewDivider(term.Tracker.Suspects().HasFaultyDisk),
 		Creations: creation.New(term, r.placer), Failover: failover.New(term, r.FailoverMetrics),
-		Moves: moves.New(term), Restore: restore.New(term), Locks: locks.New(term), History: history.New(term, r.Loads.Store),
+		Purger: retention.NewPurger(term),
+		Moves:  moves.New(term), Restore: restore.New(term), Locks: locks.New(term), History: history.New(term, r.Loads.Store),
 	}
 	if t.Events, err = recorder.New(term, r.Member, r.Checks.Leaderless()); err != nil {
 		return err
@@ -115,7 +116,7 @@ func (r *LeaderLoopRunner) Run(ctx context.Context, l raftfsm.Leadership) error 
 	defer t.End()
 	defer r.Member.SetTerm(nil)
 	t.Run(ctx, t.Creations.Run, t.Failover.Run, t.Moves.Run, t.Restore.Run, t.Locks.Run, balancing.Run, t.Capacity.Run, r.Backups.Run,
-		t.Creations.ApplyMinInSyncDefault, t.Events.Run,
+		t.Creations.ApplyMinInSyncDefault, t.Events.Run, t.Purger.Run,
 		func(ctx context.Context) { r.Loads.RunRecorder(ctx, t.History) },
 		func(ctx context.Context) { r.Checks.WatchStalledProcedures(ctx, t) },
 		func(ctx context.Context) { r.Checks.RunRiskScans(ctx, t) },

@@ -18,6 +18,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/moves"
 	"github.com/metasrv/metasrv/scheduler/observed"
 	"github.com/metasrv/metasrv/scheduler/restore"
+	"github.com/metasrv/metasrv/scheduler/retention"
 	"github.com/metasrv/metasrv/server/internal/recorder"
 )
 
@@ -28,6 +29,7 @@ type Term struct {
 	Failover  *failover.Loop
 	Moves     *moves.Loop
 	Restore   *restore.Loop
+	Purger    *retention.Purger
 	Locks     *locks.Loop
 	History   *history.Loop
 	Capacity  *capacity.Loop

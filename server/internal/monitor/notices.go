@@ -33,6 +33,9 @@ func (m *Monitor) Notices(now time.Time) (notices []health.Problem) {
 			notices = append(notices, health.TablesRenamed(names))
 		}
 		notices = append(notices, limitNotices(t.Limits.Tables(now))...)
+		if tables, example := t.Purger.Blocked(); tables > 0 {
+			notices = append(notices, health.PurgesBlocked(tables, example))
+		}
 		if r := m.risks.Load(); r != nil {
 			notices = append(notices, riskNotices(r, m.member.View(), now)...)
 		}

@@ -19,6 +19,7 @@ func (m *Monitor) countRegions(ctx context.Context, index *observed.Index, clust
 	regions, fewest := index.Totals()
 	counter, route := cluster.NewRegionHealthCounter(m.member.PauseReason(index.View) != ""), &storagepb.RouteRecord{}
 	counter.AddHealthyTables(fewest)
+	counter.AddSharedStores(index)
 	var lost, waiting, readOnly affectedTables
 	for stored, err := range index.PossiblyUnhealthyRoutes(cluster, 0) {
 		if err = cmp.Or(err, admit.Yield(ctx)); err == nil {

@@ -141,7 +141,7 @@ func restartEvent(old, next *storagepb.NodeRecord) event {
 	if version := next.GetInfo().GetVersion(); version != old.GetInfo().GetVersion() {
 		text += " with version " + version
 	}
-	if next.StorageGeneration != old.StorageGeneration {
+	if next.StorageGeneration != old.StorageGeneration && old.GetInfo().GetSharedStoreId() == 0 {
 		text, severity = text+", on another or an empty disk", severityWarning
 	}
 	return nodeEvent(next, "node_restarted", "%s", text).withSeverity(severity)

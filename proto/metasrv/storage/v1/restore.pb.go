@@ -27,7 +27,8 @@ type RestoreAction int32
 
 const (
 	RestoreAction_RESTORE_ACTION_UNSPECIFIED RestoreAction = 0
-	// Give waiting regions their leaders and replicas.
+	// Give waiting regions their leaders and replicas. In a shared table, each region names one node
+	// with its planned_incarnation, and gets a new replica there.
 	RestoreAction_RESTORE_ACTION_ELECT RestoreAction = 1
 	// Add a table that the state lacks. All its regions wait.
 	RestoreAction_RESTORE_ACTION_ADOPT RestoreAction = 2

@@ -1185,7 +1185,7 @@ type ConfirmDropped struct {
 	// another incarnation is ignored. Since command version 4.
 	Nodes []*NodeDrops `protobuf:"bytes,4,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	// Tables whose objects a datanode has deleted from their shared store. The records of such a table
-	// are removed by this field alone. Since command version 5.
+	// are removed by this field alone. Instead of the fields above. Since command version 5.
 	PurgedTableIds []uint64 `protobuf:"varint,5,rep,packed,name=purged_table_ids,json=purgedTableIds,proto3" json:"purged_table_ids,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache

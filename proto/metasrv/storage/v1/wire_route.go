@@ -26,6 +26,7 @@ func (m *RouteRecord) WireSize() (int, bool) {
 	s.Varint(uint64(m.NextRegionNumber))
 	s.Varint(uint64(m.MinInSyncReplicas))
 	s.Add(wire.SizeBool(m.MinInSyncIsExplicit))
+	s.Varint(m.SharedStoreId)
 	return s.Size()
 }
 
@@ -75,7 +76,8 @@ func (m *RouteRecord) AppendWire(b []byte) []byte {
 	b = wire.AppendEnums(b, 7, m.RequiredAbilities)
 	b = wire.AppendVarint(b, 10, uint64(m.NextRegionNumber))
 	b = wire.AppendVarint(b, 11, uint64(m.MinInSyncReplicas))
-	return wire.AppendBool(b, 12, m.MinInSyncIsExplicit)
+	b = wire.AppendBool(b, 12, m.MinInSyncIsExplicit)
+	return wire.AppendVarint(b, 13, m.SharedStoreId)
 }
 
 func (m *RegionRecord) appendWire(b []byte) []byte {
@@ -122,6 +124,7 @@ func (m *RouteRecord) DecodeWire(b []byte) bool {
 	m.NextRegionNumber = uint32(r.Varint(10))
 	m.MinInSyncReplicas = uint32(r.Varint(11))
 	m.MinInSyncIsExplicit = r.Bool(12)
+	m.SharedStoreId = r.Varint(13)
 	return r.Done()
 }
 

@@ -27,6 +27,7 @@ func (m *CreateTable) WireSize() (int, bool) {
 	s.Varint(uint64(m.Replicas))
 	s.Add(wire.SizeBool(m.UncleanFailover))
 	s.Varint(uint64(m.MinInSyncReplicas))
+	s.Varint(m.SharedStoreId)
 	return s.Size()
 }
 
@@ -71,7 +72,8 @@ func (m *CreateTable) AppendWire(b []byte) []byte {
 	b = wire.AppendBool(b, 9, m.Commit)
 	b = wire.AppendVarint(b, 10, uint64(m.Replicas))
 	b = wire.AppendBool(b, 11, m.UncleanFailover)
-	return wire.AppendVarint(b, 12, uint64(m.MinInSyncReplicas))
+	b = wire.AppendVarint(b, 12, uint64(m.MinInSyncReplicas))
+	return wire.AppendVarint(b, 13, m.SharedStoreId)
 }
 
 // DecodeWire implements state.CodedByHand.
@@ -96,6 +98,7 @@ func (m *CreateTable) DecodeWire(b []byte) bool {
 	m.Replicas = uint32(r.Varint(10))
 	m.UncleanFailover = r.Bool(11)
 	m.MinInSyncReplicas = uint32(r.Varint(12))
+	m.SharedStoreId = r.Varint(13)
 	return r.Done()
 }
 

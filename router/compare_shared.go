@@ -1,0 +1,60 @@
+package router
+
+import (
+	"slices"
+
+	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/heartbeat"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// maxRegionsToOpen limits the size of an OpenSharedRegions instruction.
+const maxRegionsToOpen = 1024
+
+// isShared reports whether the reporting node uses a shared store.
+func (c *tableComparison) isShared() bool { return c.reporter.SharedStore != 0 }
+
+// closeUnassignedRegions is dropObsoleteReplicas for a node with a shared store. A drop deletes no
+// rows there, so nothing is kept.
+func (c *tableComparison) closeUnassignedRegions(assigned []bool) {
+	for i, r := range c.report {
+		if !assigned[i] {
+			c.addInstruction(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_DropRegion{DropRegion: &metasrvpb.DropRegion{
+				RegionId: uint64(r.Region), ReplicaId: uint64(r.Replica), LeaderEpoch: r.LeaderEpoch, ConfVersion: r.ConfVersion,
+				Reason: "the node doesn't own the region any more",
+			}}})
+		}
+	}
+}
+
+// openSharedRegion adds region to the OpenSharedRegions instruction.
+func (c *tableComparison) openSharedRegion(region *storagepb.RegionRecord) {
+	if !region.Demoting {
+		c.toOpen = append(c.toOpen, c.regionConfig(region))
+	}
+}
+
+// addOpenInstructions turns c.toOpen into instructions.
+func (c *tableComparison) addOpenInstructions() error {
+	if len(c.toOpen) == 0 {
+		return nil
+	}
+	table, err := catalog.GetTable(c.view, c.table)
+	if err != nil {
+		return err
+	}
+	definition := catalog.ToTable(table)
+	definition.Schema = schemaForNewReplica(c.view, c.reporter.Node, table)
+	for configs := range slices.Chunk(c.toOpen, maxRegionsToOpen) {
+		c.addInstruction(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_OpenSharedRegions{
+			OpenSharedRegions: &metasrvpb.OpenSharedRegions{Table: definition, Configs: configs},
+		}})
+	}
+	return nil
+}
+
+// isOpening reports whether r is a shared region that its owner has not opened in its epoch yet.
+func isOpening(reporter heartbeat.Reporter, r *heartbeat.RegionReport) bool {
+	return reporter.SharedStore != 0 && r.LogEpoch != r.LeaderEpoch
+}
