@@ -18,6 +18,9 @@ type Config struct {
 	// Service replaces Store for an engine that needs none. Nodes with the same name take over
 	// each other's regions.
 	Service string
+	// Shards makes Run create a table with the name Service and this many regions, unless the table
+	// exists. 0: the caller creates the tables. The engine must not be a Creator.
+	Shards uint32
 }
 
 // RegisterFlags adds the flags -id, -addr and -metasrv.
@@ -37,6 +40,8 @@ func (c *Config) Validate() error {
 	switch {
 	case (c.Store == nil) == (c.Service == ""):
 		return metasrv.InvalidArgument("Store", "or Service must be set, but not both")
+	case c.Shards > 0 && c.Service == "":
+		return metasrv.InvalidArgument("Shards", "needs Service, which names the table")
 	case c.ID == 0 && !c.Startup.AutoID:
 		return metasrv.InvalidArgument("id", "is missing, or 0: a datanode needs an id and an addr")
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -13,6 +14,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
+// maxCreationPause limits the backoff of createShards.
+const maxCreationPause = 10 * time.Second
+
 // CreateTable is like Frontend.CreateTable for a table on shared storage. If the cluster has
 // several stores, request.shared_store_id must name one. create passes each region to
 // Node.CreateReplica. It may be nil unless the engine is a Creator.
@@ -20,6 +24,38 @@ func CreateTable(ctx context.Context, f *frontend.Frontend, request *metasrvpb.C
 	request = proto.CloneOf(request)
 	request.Storage, request.Replicas = metasrvpb.StorageKind_STORAGE_KIND_SHARED, max(1, request.GetReplicas())
 	return f.CreateTable(ctx, request, create)
+}
+
+// createShards creates the table of Config.Shards. It returns an error only if metasrv can never
+// accept the table.
+func (n *Node[R]) createShards(ctx context.Context) error {
+	for n.heartbeats.Incarnation() == 0 {
+		if !sleep(ctx, pollInterval) {
+			return nil
+		}
+	}
+	f := frontend.New(n.client)
+	defer f.Close()
+	request := frontend.KeyValueTable(n.cfg.Service, n.cfg.Shards, 1)
+	request.SharedStoreId = n.storeID
+	for pause := pollInterval; ; pause = min(2*pause, maxCreationPause) {
+		// ErrTableExists is no proof, because the creation by another node may still be aborted.
+		_, err := f.Routes().Fresh(ctx, frontend.TableName(n.cfg.Service))
+		if errors.Is(err, metasrv.ErrTableNotFound) {
+			err = CreateTable(ctx, f, request, nil)
+		}
+		switch {
+		case err == nil:
+			return nil
+		case errors.Is(err, metasrv.ErrInvalidArgument):
+			return fmt.Errorf("create the table of the shards: %w", err)
+		case pause == maxCreationPause && ctx.Err() == nil:
+			n.cfg.Logger.Warn("the table of the shards can't be created yet", "table", n.cfg.Service, "error", err)
+		}
+		if !sleep(ctx, pause) {
+			return nil
+		}
+	}
 }
 
 // CreateReplica creates a region of a new table, and makes this node its owner. It can be repeated.

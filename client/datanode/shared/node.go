@@ -66,6 +66,9 @@ func NewNode[R any](ctx context.Context, cfg Config, engine Engine[R]) (*Node[R]
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
+	if _, creates := engine.(Creator); creates && cfg.Shards > 0 {
+		return nil, metasrv.InvalidArgument("Shards", "must be 0, because the engine is a Creator")
+	}
 	cfg.Dir = ""
 	stopProbe, err := cfg.Prepare(ctx)
 	if err != nil {
@@ -120,10 +123,18 @@ func (n *Node[R]) heartbeatConfig() client.HeartbeatConfig {
 // all regions before it returns, and may be called only once.
 func (n *Node[R]) Run(ctx context.Context) error {
 	running, stop := context.WithCancel(context.WithoutCancel(ctx))
+	var shardsErr error
 	var background sync.WaitGroup
 	background.Go(func() { n.health.watchPeers(running, n.heartbeats, n.cfg.Pinger) })
 	if n.cfg.Store != nil {
 		background.Go(func() { n.health.watchStore(running, n.cfg.Store, n.storeID, n.cfg.Logger) })
+	}
+	if n.cfg.Shards > 0 {
+		background.Go(func() {
+			if shardsErr = n.createShards(running); shardsErr != nil {
+				stop()
+			}
+		})
 	}
 	background.Go(func() {
 		n.cfg.Probe.AwaitCatchUp(running, n.client, func() *metasrvpb.CheckCatchUpRequest {
@@ -145,7 +156,7 @@ func (n *Node[R]) Run(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("heartbeats: %w", err)
 	}
-	return nil
+	return shardsErr
 }
 
 func (n *Node[R]) closeRegions() {

@@ -18,8 +18,8 @@ const (
 	closeTimeout = 2 * time.Second
 	// hangTimeout is how long an opening waits for the previous one, before it gives the region up.
 	hangTimeout = 10 * time.Second
-	// leasePollInterval is how often an opening checks whether an expired lease has come back.
-	leasePollInterval = 50 * time.Millisecond
+	// pollInterval is how often a node checks for its registration, or for a renewed lease.
+	pollInterval = 50 * time.Millisecond
 )
 
 // These are the reasons for the end of an opening that are no failure.
@@ -127,7 +127,7 @@ func (o *opening[R]) awaitLeaseAndSlot() error {
 			return nil
 		}
 		n.openSlots.Release(1)
-		sleep(o.ctx, leasePollInterval)
+		sleep(o.ctx, pollInterval)
 	}
 }
 
