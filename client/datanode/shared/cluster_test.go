@@ -1,0 +1,209 @@
+package shared_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/shared"
+	"github.com/metasrv/metasrv/client/frontend"
+	"github.com/metasrv/metasrv/internal/storetest"
+	"github.com/metasrv/metasrv/internal/suite"
+	"github.com/metasrv/metasrv/internal/testwait"
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/memnet"
+	"github.com/metasrv/metasrv/server"
+)
+
+// cluster is a real member with default settings, three Nodes and a frontend. The time and the
+// network are simulated. All Nodes share one engine.
+type cluster struct {
+	*engine
+	t        *testing.T
+	cfg      shared.Config
+	network  memnet.Net
+	client   *client.Client
+	frontend *frontend.Frontend
+	nodes    sync.Map
+}
+
+func runCluster(t *testing.T, cfg shared.Config, test func(t *testing.T, c *cluster)) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, own := &cluster{t: t, engine: &engine{}, cfg: cfg}, server.Default()
+		own.NodeID, own.DataDir, own.Insecure, own.Logger = "m", t.TempDir(), true, testLogger(t)
+		own.GRPCAddr, own.RaftAddr, own.HTTPAddr = memberHost+":1", memberHost+":2", memberHost+":3"
+		host := c.network.Host(memberHost)
+		own.Network, own.Listen = host, host.Listen
+		member, err := server.Start(own)
+		must(t, err)
+		t.Cleanup(func() { _ = member.Close() })
+		must(t, member.WaitReady(t.Context()))
+		for id := range metasrv.NodeID(3) {
+			c.start(id + 1)
+		}
+		c.client, err = client.New(clientConfig(c.network.Host("10.0.0.200")))
+		must(t, err)
+		defer c.client.Close()
+		c.frontend = frontend.New(c.client)
+		defer c.frontend.Close()
+		time.Sleep(3 * time.Second) // until the new cluster has settled
+		test(t, c)
+	})
+}
+
+func (c *cluster) start(id metasrv.NodeID) {
+	var e shared.Engine[*region] = c.engine
+	if c.cfg.Store != nil {
+		e = creator{c.engine}
+	}
+	c.nodes.Store(id, startNode(c.t, &c.network, id, c.cfg, e))
+}
+
+func (c *cluster) node(id uint64) *node {
+	n, _ := c.nodes.Load(metasrv.NodeID(id))
+	return n.(*node)
+}
+
+func (c *cluster) kill(id uint64) {
+	c.network.Crash(c.node(id).host)
+	_ = c.node(id).stop()
+}
+
+func (c *cluster) createTable(regions uint32) {
+	must(c.t, shared.CreateTable(c.t.Context(), c.frontend, frontend.KeyValueTable("t", regions, 0),
+		func(ctx context.Context, to *metasrvpb.Peer, request *datanodepb.CreateReplicaRequest) (*datanodepb.CreateReplicaResponse, error) {
+			return c.node(to.GetId()).CreateReplica(ctx, request)
+		}))
+}
+
+// write returns the node and the opening that have acknowledged a write to key.
+func (c *cluster) write(table, key string) (owner uint64, r *region) {
+	c.t.Helper()
+	must(c.t, c.frontend.Do(c.t.Context(), frontend.TableName(table), frontend.Key(key), func(ctx context.Context, to *metasrvpb.Peer, route *datanode.Route) error {
+		owner = to.GetId()
+		return datanode.ToGRPC(c.node(owner).Write(ctx, route, func(_ context.Context, open *region) (int, error) {
+			r = open
+			return 1, nil
+		}))
+	}))
+	return owner, r
+}
+
+func (c *cluster) await(what string, done func() bool) {
+	c.t.Helper()
+	testwait.Poller{Timeout: 30 * time.Minute, Interval: 100 * time.Millisecond}.Until(c.t, what, done)
+}
+
+// expectEpochsOpenOnce fails if the engine has opened a region twice in an epoch.
+func (c *cluster) expectEpochsOpenOnce() {
+	c.t.Helper()
+	calls := slices.DeleteFunc(c.takeCalls(), func(call string) bool { return !strings.HasPrefix(call, "open") })
+	if slices.Sort(calls); len(slices.Compact(slices.Clone(calls))) != len(calls) {
+		c.t.Errorf("the engine got %q", calls)
+	}
+}
+
+func TestRegionSurvivesEachEndOfItsOwner(t *testing.T) {
+	runCluster(t, shared.Config{Store: &storetest.Memory{}}, func(t *testing.T, c *cluster) {
+		c.createTable(6)
+		for _, end := range []func(owner uint64, r *region){
+			func(_ uint64, r *region) { r.Resign(errors.New("fenced")) },
+			func(owner uint64, r *region) {
+				c.on(fmt.Sprintf("open %d@%d", r.Region.Number(), r.Epoch+1), func(context.Context) error { return errors.New("damaged") })
+				must(t, c.node(owner).stop())
+				c.start(metasrv.NodeID(owner))
+			},
+			func(owner uint64, _ *region) {
+				c.kill(owner)
+				c.start(metasrv.NodeID(owner))
+			},
+			func(owner uint64, _ *region) { c.kill(owner) },
+		} {
+			owner, before := c.write("t", "key")
+			end(owner, before)
+			if _, after := c.write("t", "key"); after.Epoch <= before.Epoch || before.CheckLease() == nil {
+				t.Fatalf("epoch %d follows epoch %d, whose lease is %v", after.Epoch, before.Epoch, before.CheckLease())
+			}
+		}
+		c.expectEpochsOpenOnce()
+	})
+}
+
+func TestPartitionedOwnerLosesItsLeaseFirst(t *testing.T) {
+	runCluster(t, shared.Config{Service: "s", Shards: 6}, func(t *testing.T, c *cluster) {
+		owner, old := c.write("s", "key")
+		opened := make(chan error, 1)
+		c.on(fmt.Sprintf("open %d@%d", old.Region.Number(), old.Epoch+1), func(context.Context) error {
+			opened <- old.CheckLease()
+			return nil
+		})
+		c.network.Crash(c.node(owner).host)
+		if err := <-opened; !errors.Is(err, metasrv.ErrNoLease) {
+			t.Errorf("the successor opens while the lease of the old owner is %v", err)
+		}
+		c.expectEpochsOpenOnce()
+	})
+}
+
+// The time is simulated, so the limit counts waits for timers and heartbeats only.
+func TestStopHandsOverWithoutWaitingForHeartbeats(t *testing.T) {
+	runCluster(t, shared.Config{Store: &storetest.Memory{}}, func(t *testing.T, c *cluster) {
+		c.createTable(300)
+		owner, _ := c.write("t", "key")
+		var stopping sync.WaitGroup
+		defer stopping.Wait()
+		stopping.Go(func() { _ = c.node(owner).stop() })
+		for i, began := 0, time.Now(); time.Since(began) < 5*time.Second; i++ {
+			time.Sleep(5 * time.Millisecond)
+			sent := time.Now()
+			if c.write("t", fmt.Sprint(i)); time.Since(sent) >= time.Second {
+				t.Fatalf("a write has waited for %s", time.Since(sent))
+			}
+		}
+		c.expectEpochsOpenOnce()
+	})
+}
+
+func TestDroppedTableIsPurged(t *testing.T) {
+	store := &storetest.Memory{}
+	runCluster(t, shared.Config{Store: store}, func(t *testing.T, c *cluster) {
+		c.createTable(3)
+		_, r := c.write("t", "key")
+		must(t, store.Create(t.Context(), r.Prefix+"data", nil))
+		_, err := c.client.Router().Delete(t.Context(), &metasrvpb.DeleteRequest{TableName: r.Table.GetTableName(), Purge: true})
+		must(t, err)
+		c.await("only a tombstone is left", func() bool {
+			keys := store.Keys(fmt.Sprint(r.Cluster))
+			return len(keys) == 1 && strings.HasSuffix(keys[0], "/tombstone")
+		})
+	})
+}
+
+// Ten writes a second keep three nodes busy.
+func TestLoadMovesShardsToANewNode(t *testing.T) {
+	suite.Simulation(t)
+	cfg := shared.Config{Service: "s", Shards: 16}
+	cfg.Capacity = &metasrvpb.Capacity{RcusPerSecond: 100, WcusPerSecond: 4}
+	cfg.FillNodeStat = func(_ context.Context, stat *metasrvpb.NodeStat) { stat.CpuUsage = 0 }
+	runCluster(t, cfg, func(t *testing.T, c *cluster) {
+		c.start(4)
+		key := 0
+		c.await("node 4 owns a shard", func() bool {
+			key++
+			owner, _ := c.write("s", fmt.Sprint(key))
+			return owner == 4
+		})
+		c.expectEpochsOpenOnce()
+	})
+}
