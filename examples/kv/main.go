@@ -12,6 +12,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/datanode/replicated"
+	"github.com/metasrv/metasrv/client/datanode/shared/s3"
 	"github.com/metasrv/metasrv/client/frontend"
 )
 
@@ -21,18 +22,19 @@ func main() {
 	cfg.RegisterStartupFlags(flag.CommandLine)
 	cfg.RegisterTLSFlags(flag.CommandLine)
 	flag.StringVar(&cfg.ListenAddr, "listen", "", "local `host:port`, if it differs from -addr")
+	location := flag.String("store", "", "keep the data in this shared `folder` or s3://BUCKET/PREFIX, instead of -dir")
 	flag.Parse()
-	if err := run(cfg, flag.Args()); err != nil {
+	if err := run(cfg, *location, flag.Args()); err != nil {
 		fmt.Fprintln(os.Stderr, "kv:", err)
 		os.Exit(1)
 	}
 }
 
-func run(cfg replicated.Config, args []string) error {
+func run(cfg replicated.Config, location string, args []string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if len(args) == 1 && args[0] == "serve" {
-		return replicated.Run(ctx, cfg, newStore)
+		return serve(ctx, cfg, location)
 	}
 
 	db, err := cfg.NewClient()
@@ -42,10 +44,23 @@ func run(cfg replicated.Config, args []string) error {
 	return errors.Join(request(ctx, db, args), db.Close())
 }
 
+func serve(ctx context.Context, cfg replicated.Config, location string) error {
+	if location == "" {
+		return replicated.Run(ctx, cfg, newStore)
+	}
+	objects, err := s3.Open(location)
+	if err != nil {
+		return err
+	}
+	return replicated.RunShared(ctx, cfg, objects, newStore)
+}
+
 func request(ctx context.Context, db *replicated.Client, args []string) error {
 	switch {
 	case len(args) == 2 && args[0] == "create":
 		return create(ctx, db, args[1])
+	case len(args) == 2 && args[0] == "create-shared":
+		return db.CreateSharedTable(ctx, frontend.KeyValueTable(args[1], 8, 1))
 	case len(args) == 4 && args[0] == "put":
 		_, err := db.Write(ctx, args[1], args[2], []byte(args[3]))
 		return err
@@ -56,7 +71,7 @@ func request(ctx context.Context, db *replicated.Client, args []string) error {
 		}
 		return err
 	}
-	return errors.New("usage: kv [flags] serve | create TABLE | put TABLE KEY VALUE | get TABLE KEY")
+	return errors.New("usage: kv [flags] serve | create TABLE | create-shared TABLE | put TABLE KEY VALUE | get TABLE KEY")
 }
 
 func create(ctx context.Context, db *replicated.Client, name string) error {

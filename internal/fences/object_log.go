@@ -25,7 +25,7 @@ var objectLogChecks = []safetyCheck{
 	objectLogCheck("attempts of a checkpoint share no parts", "checkpoint.go",
 		"attempt := newAuthor(l.self.epoch)", "attempt := l.self"),
 	objectLogCheck("only a durable checkpoint allows deletions", "checkpoint.go",
-		"l.replayCost = 0\n", "l.replayCost, l.checkpoint = 0, l.end\n"),
+		"l.logObjects = 0, 0", "l.logObjects, l.checkpoint = 0, 0, l.end"),
 	objectLogCheck("a collection spares the parts of later checkpoints", "checkpoint.go",
 		"(partFolder, o.Key); ok && position < durable", "(partFolder, o.Key); ok && position != durable"),
 	objectLogCheck("a collection spares later batches", "checkpoint.go",

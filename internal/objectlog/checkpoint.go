@@ -58,7 +58,7 @@ func (l *Log) Snapshot(write func(io.Writer) error) (*Snapshot, error) {
 	err := write(&buffer)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.replayCost = 0
+	l.logBytes, l.logObjects = 0, 0
 	if err != nil {
 		return nil, err
 	}

@@ -56,8 +56,8 @@ type Log struct {
 	end uint64
 	// failure is the error of the first Append that has failed.
 	failure error
-	// replayCost is the cost of the log objects after the last snapshot, which has snapshotBytes.
-	replayCost, snapshotBytes int64
+	// The last snapshot has snapshotBytes. The log objects after it have logBytes.
+	snapshotBytes, logBytes, logObjects int64
 	// checkpoint is the position of the latest checkpoint that is known to be durable.
 	checkpoint uint64
 }
@@ -97,7 +97,8 @@ func (l *Log) advance(payloadBytes int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.end++
-	l.replayCost += int64(payloadBytes) + requestCost
+	l.logObjects++
+	l.logBytes += int64(payloadBytes)
 }
 
 // CheckpointDue reports whether the log since the last Snapshot costs more to replay than a
@@ -105,5 +106,12 @@ func (l *Log) advance(payloadBytes int) {
 func (l *Log) CheckpointDue() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.replayCost > max(l.minLogBytes, l.snapshotBytes)
+	return l.logBytes+l.logObjects*requestCost > max(l.minLogBytes, l.snapshotBytes)
+}
+
+// Bytes returns the size of the last snapshot, and of the batches after it.
+func (l *Log) Bytes() int64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.snapshotBytes + l.logBytes
 }

@@ -85,7 +85,7 @@ func (l *Log) restore(ctx context.Context, position uint64, restore func(io.Read
 		return parts.err // restore may have ignored it
 	}
 	l.end, l.checkpoint = position, position
-	l.replayCost, l.snapshotBytes = 0, parts.bytes+int64(len(tail))
+	l.logBytes, l.logObjects, l.snapshotBytes = 0, 0, parts.bytes+int64(len(tail))
 	return err
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/metasrv/metasrv/client/datanode/conns"
 	"github.com/metasrv/metasrv/client/datanode/internal/callstream"
 	"github.com/metasrv/metasrv/client/datanode/internal/writeids"
+	"github.com/metasrv/metasrv/client/datanode/shared"
 	"github.com/metasrv/metasrv/client/frontend"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -67,14 +68,21 @@ func (c *Client) Metasrv() *client.Client { return c.metasrv }
 // CreateTable creates the table that frontend.KeyValueTable describes. It returns
 // metasrv.ErrTableExists if the name is taken.
 func (c *Client) CreateTable(ctx context.Context, table *metasrvpb.CreateRequest) error {
-	create := func(ctx context.Context, to *metasrvpb.Peer, request *datanodepb.CreateReplicaRequest) (*datanodepb.CreateReplicaResponse, error) {
-		conn, err := c.nodes.Get(conns.NodeFromPeer(to))
-		if err != nil {
-			return nil, err
-		}
-		return datanodepb.NewDatanodeClient(conn).CreateReplica(ctx, request)
+	return c.frontend.CreateTable(ctx, table, c.createReplica)
+}
+
+// CreateSharedTable is like CreateTable for the datanodes of RunShared. The table must not ask for
+// more than one replica.
+func (c *Client) CreateSharedTable(ctx context.Context, table *metasrvpb.CreateRequest) error {
+	return shared.CreateTable(ctx, c.frontend, table, c.createReplica)
+}
+
+func (c *Client) createReplica(ctx context.Context, to *metasrvpb.Peer, request *datanodepb.CreateReplicaRequest) (*datanodepb.CreateReplicaResponse, error) {
+	conn, err := c.nodes.Get(conns.NodeFromPeer(to))
+	if err != nil {
+		return nil, err
 	}
-	return c.frontend.CreateTable(ctx, table, create)
+	return datanodepb.NewDatanodeClient(conn).CreateReplica(ctx, request)
 }
 
 // ChangeTable is like client.RouteCache.ChangeTable. The datanodes need a SchemaMachine.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"runtime/debug"
 	"slices"
@@ -130,11 +131,15 @@ func (r *replica) checkOrAcceptLoss() error {
 }
 
 // guard turns a panic into an error, for calls that can't leave a state in use half changed.
-func (r *replica) guard(method string, call func() error) (err error) {
+func (r *replica) guard(method string, call func() error) error {
+	return guard(r.logger, r.info.Region, method, call)
+}
+
+func guard(logger *slog.Logger, region metasrv.RegionID, method string, call func() error) (err error) {
 	defer func() {
 		if value := recover(); value != nil {
-			r.logger.Error("the state machine panics", "method", method, "value", value, "stack", string(debug.Stack()))
-			err = metasrv.ErrInternal.With("%s panics in region %s: %q", method, r.info.Region, fmt.Sprint(value))
+			logger.Error("the state machine panics", "method", method, "value", value, "stack", string(debug.Stack()))
+			err = metasrv.ErrInternal.With("%s panics in region %s: %q", method, region, fmt.Sprint(value))
 		}
 	}()
 	return call()

@@ -228,7 +228,7 @@ func fileEngineProgram() program {
 }
 
 func (n *localNode) start() {
-	n.service = &service{program: n.program, metrics: newMetrics(), logger: slog.New(slog.DiscardHandler), fail: func(error) {}}
+	n.service = &service{program: n.program, process: process{metrics: newMetrics(), logger: slog.New(slog.DiscardHandler), fail: func(error) {}}}
 	var cfg Config
 	cfg.ID, cfg.Dir, cfg.Addr, cfg.Logger = 1, n.dir, "127.0.0.1:1", n.logger
 	cfg.Metasrv = client.Config{Endpoints: []string{cfg.Addr}, DialOptions: (&cluster{}).clientConfig(new(memnet.Net).Host("10.0.0.1")).DialOptions}

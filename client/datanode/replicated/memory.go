@@ -26,6 +26,8 @@ const (
 	maxPinnedSnapshots = 10
 )
 
+var errNoScanner = metasrv.ErrNodeLacksAbility.With("the state machine has no method Scan")
+
 // memoryMachine is a StateMachine with the last schema that it got.
 type memoryMachine struct {
 	StateMachine
@@ -65,6 +67,18 @@ func (m *memoryMachine) apply(b Batch) error {
 func (m *memoryMachine) writeTo(w io.Writer) error {
 	if err := m.Snapshot(w); err != nil {
 		return fmt.Errorf("StateMachine.Snapshot: %w", err)
+	}
+	return nil
+}
+
+// restore reads a snapshot into an empty machine. After an error, the machine is closed.
+func (m *memoryMachine) restore(header *datanodepb.SnapshotHeader, data io.Reader) error {
+	if header.GetMachine() != 0 {
+		return errors.Join(errOtherKind, m.close())
+	}
+	m.setSchema(header.GetSchema())
+	if err := m.Restore(data); err != nil {
+		return errors.Join(fmt.Errorf("StateMachine.Restore: %w", err), m.close())
 	}
 	return nil
 }
@@ -110,15 +124,8 @@ func (b *memoryBackend) load() (header *datanodepb.SnapshotHeader, err error) {
 // restore reads a snapshot file into a new machine.
 func (b *memoryBackend) restore(path string, info datanode.ReplicaInfo) (m memoryMachine, header *datanodepb.SnapshotHeader, err error) {
 	err = readSnapshot(path, func(h *datanodepb.SnapshotHeader, data *bufio.Reader) error {
-		if h.GetMachine() != 0 {
-			return errOtherKind
-		}
 		m, header = b.emptyMachine(info), h
-		m.setSchema(h.GetSchema())
-		if err := m.Restore(data); err != nil {
-			return errors.Join(fmt.Errorf("StateMachine.Restore: %w", err), m.close())
-		}
-		return nil
+		return m.restore(h, data)
 	})
 	return m, header, err
 }
@@ -144,7 +151,7 @@ func (b *memoryBackend) scan(start, end string, yield func(string, []byte) bool)
 	}
 	scanner, ok := b.StateMachine.(Scanner)
 	if !ok {
-		return metasrv.ErrNodeLacksAbility.With("the state machine has no method Scan")
+		return errNoScanner
 	}
 	return b.r.guard("Scan", func() error { return b.r.refusalOf(scanner.Scan(start, end, yield)) })
 }

@@ -85,25 +85,38 @@ func (r *replica) query(end datanode.Position, request *datanodepb.ReadRequest) 
 }
 
 // refusalOf converts the error of a read for the client.
-func (r *replica) refusalOf(err error) error {
+func (r *replica) refusalOf(err error) error { return refusalOf(err, r.failRead) }
+
+// refusalOf returns ErrRefused for an error of a read, or the result of fail for ErrEngineFailed.
+func refusalOf(err error, fail func(error) error) error {
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, ErrEngineFailed):
-		return r.failRead(err)
+		return fail(err)
 	}
 	return ErrRefused.With("%s", strings.ToValidUTF8(err.Error(), "?"))
 }
 
 func (s *service) scan(ctx context.Context, request *datanodepb.ScanRequest) (*datanodepb.ScanResponse, error) {
-	const rowOverhead = 16
 	r, last, err := s.catchUpForRead(ctx, request.GetRoute())
+	if err != nil {
+		return nil, err
+	}
+	page, size, err := scanPage(request, r.backend.scan)
+	r.info.Units.Read(max(1, size))
+	return page, cmp.Or(err, r.checkReadable(last, request.GetRoute()))
+}
+
+// scanPage returns the first rows that request asks for, and their size. scan is like Scanner.Scan.
+func scanPage(request *datanodepb.ScanRequest, scan func(start, end string, yield func(string, []byte) bool) error) (*datanodepb.ScanResponse, int, error) {
+	const rowOverhead = 16
 	page, start, end := &datanodepb.ScanResponse{}, string(request.GetStart()), string(request.GetEnd())
-	if err != nil || end != "" && start >= end {
-		return page, err
+	if end != "" && start >= end {
+		return page, 0, nil
 	}
 	size, maxBytes, lastKey := 0, int(min(cmp.Or(request.GetMaxBytes(), batchBytes), batchBytes)), ""
-	err = r.backend.scan(start, end, func(key string, value []byte) bool {
+	err := scan(start, end, func(key string, value []byte) bool {
 		if page.More = size >= maxBytes && key != lastKey; page.More {
 			return false
 		}
@@ -111,9 +124,8 @@ func (s *service) scan(ctx context.Context, request *datanodepb.ScanRequest) (*d
 		size, lastKey = size+len(key)+len(value)+rowOverhead, key
 		return size < maxMessageBytes
 	})
-	r.info.Units.Read(max(1, size))
 	if size >= maxMessageBytes {
 		err = ErrRefused.With("the rows of key %.100q are too large for a scan", lastKey)
 	}
-	return page, cmp.Or(err, r.checkReadable(last, request.GetRoute()))
+	return page, size, err
 }

@@ -1,7 +1,8 @@
 // Package replicated turns a state machine into a replicated, sharded database. The datanode is
 // [Run] for a state in memory, or [RunEngine] for a storage engine. [Client] is the frontend.
+// With [RunShared], a state in memory has its only copy in a shared store.
 //
-// The package keeps the log of all replicas on disk. Reads and writes of one region are
+// Otherwise the package keeps the log of all replicas on disk. Reads and writes of one region are
 // linearizable, and a retried write is applied once. docs/building-a-database.md is the guide.
 package replicated
 

@@ -41,12 +41,7 @@ func runDatanode(ctx context.Context, cfg Config, p program) (err error) {
 	if err := cfg.Validate(); err != nil {
 		return err
 	}
-	cfg.StreamWrites = cfg.StreamWrites || len(cfg.ServerOptions) == 0
-	cfg.ListenAddr = cmp.Or(cfg.ListenAddr, cfg.Addr)
-	if cfg.Addr, err = startup.AdvertiseAddr(cfg.Addr); err != nil {
-		return err
-	}
-	if err := cfg.secureDatanode(); err != nil {
+	if err := cfg.prepareConnections(); err != nil {
 		return err
 	}
 	if cfg.Listener != nil {
@@ -60,20 +55,21 @@ func runDatanode(ctx context.Context, cfg Config, p program) (err error) {
 		return err
 	}
 	defer stopProbe()
-	if cfg.Listener == nil {
-		if cfg.Listener, err = new(net.ListenConfig).Listen(ctx, "tcp", cmp.Or(cfg.ListenAddr, cfg.Addr)); err != nil {
-			return err
-		}
-		defer cfg.Listener.Close()
+	if err := cfg.listen(ctx); err != nil {
+		return err
 	}
+	defer cfg.Listener.Close()
 	running, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	s := &service{program: p, metrics: newMetrics(), logger: cmp.Or(cfg.Logger, slog.Default()).With("node_id", cfg.ID), fail: fail}
+	s := &service{program: p, process: newProcess(cfg, fail)}
 	if err := s.open(cfg); err != nil {
 		return err
 	}
 	if running.Err() == nil {
-		err = s.serve(running, cfg)
+		err = s.serve(cfg, s.register, func(work *sync.WaitGroup) error {
+			s.storage.maintain(s.stopped, work)
+			return s.node.Run(running)
+		})
 	}
 	if err == nil && ctx.Err() == nil {
 		err = context.Cause(running)
@@ -82,8 +78,31 @@ func runDatanode(ctx context.Context, cfg Config, p program) (err error) {
 	return errors.Join(err, s.node.Close(), s.peers.Close())
 }
 
+// prepareConnections sets the addresses, and applies c.TLS.
+func (c *Config) prepareConnections() (err error) {
+	c.StreamWrites = c.StreamWrites || len(c.ServerOptions) == 0
+	c.ListenAddr = cmp.Or(c.ListenAddr, c.Addr)
+	if c.Addr, err = startup.AdvertiseAddr(c.Addr); err != nil {
+		return err
+	}
+	return c.secureDatanode()
+}
+
+// listen sets c.Listener, unless the caller has.
+func (c *Config) listen(ctx context.Context) (err error) {
+	if c.Listener == nil {
+		c.Listener, err = new(net.ListenConfig).Listen(ctx, "tcp", cmp.Or(c.ListenAddr, c.Addr))
+	}
+	return err
+}
+
+func (s *service) register(server *grpc.Server) {
+	datanodepb.RegisterDatanodeServer(server, s)
+	datanodepb.RegisterReplicationServer(server, s)
+}
+
 func (s *service) open(cfg Config) (err error) {
-	s.streamsWrites, s.pacer = cfg.StreamWrites, pacer.New(cfg.pacingCondition())
+	s.pacer = pacer.New(cfg.pacingCondition())
 	cfg.WithoutAbilities |= s.missingAbilities()
 	if s.openEngine != nil {
 		cfg.MaxPrepareTime = cmp.Or(cfg.MaxPrepareTime, enginePrepareTime)
@@ -112,40 +131,53 @@ func (c *Config) pacingCondition() func() bool {
 	return pacer.CPUPressure().IsHigh
 }
 
-// serve runs the node until ctx is done and the regions are handed over.
-func (s *service) serve(ctx context.Context, cfg Config) error {
+// process is what datanodes with a disk and with a shared store have in common.
+type process struct {
+	metrics       *metrics
+	logger        *slog.Logger
+	streamsWrites bool
+	// stopped ends after the handover, and aborted when the last requests must give up.
+	stopped, aborted context.Context
+	// fail stops the datanode.
+	fail context.CancelCauseFunc
+}
+
+func newProcess(cfg Config, fail context.CancelCauseFunc) process {
+	return process{metrics: newMetrics(), logger: cmp.Or(cfg.Logger, slog.Default()).With("node_id", cfg.ID), streamsWrites: cfg.StreamWrites, fail: fail}
+}
+
+// serve serves requests and metrics until runNode has handed the regions over. It then waits for
+// work, which must end with p.stopped.
+func (p *process) serve(cfg Config, register func(*grpc.Server), runNode func(work *sync.WaitGroup) error) error {
 	var work sync.WaitGroup
 	defer work.Wait()
 	var stop, abort context.CancelFunc
-	s.aborted, abort = context.WithCancel(context.Background())
-	s.stopped, stop = context.WithCancel(s.aborted)
+	p.aborted, abort = context.WithCancel(context.Background())
+	p.stopped, stop = context.WithCancel(p.aborted)
 	defer abort()
 	defer stop()
-	if err := s.metrics.publish(s.stopped, cfg, &work); err != nil {
+	if err := p.metrics.publish(p.stopped, cfg, &work); err != nil {
 		return err
 	}
-	s.storage.maintain(s.stopped, &work)
-	server := s.newServer(cfg.ServerOptions)
-	work.Go(func() { s.fail(server.Serve(cfg.Listener)) })
+	server := newServer(cfg.ServerOptions)
+	register(server)
+	work.Go(func() { p.fail(server.Serve(cfg.Listener)) })
 
-	err := s.node.Run(ctx)
+	err := runNode(&work)
 	stop()
 	defer time.AfterFunc(drainTimeout, abort).Stop()
-	defer context.AfterFunc(s.aborted, server.Stop)()
+	defer context.AfterFunc(p.aborted, server.Stop)()
 	server.GracefulStop()
 	return err
 }
 
-func (s *service) newServer(options []grpc.ServerOption) *grpc.Server {
-	server := grpc.NewServer(append([]grpc.ServerOption{
+func newServer(options []grpc.ServerOption) *grpc.Server {
+	return grpc.NewServer(append([]grpc.ServerOption{
 		grpc.MaxRecvMsgSize(maxMessageBytes), grpc.WaitForHandlers(true), grpc.ConnectionTimeout(handshakeTimeout),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveTime}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: keepaliveTime / 2}),
 		grpc.NumStreamWorkers(streamWorkers), grpc.StaticStreamWindowSize(windowBytes), grpc.StaticConnWindowSize(windowBytes),
 	}, options...)...)
-	datanodepb.RegisterDatanodeServer(server, s)
-	datanodepb.RegisterReplicationServer(server, s)
-	return server
 }
 
 func newPool(c *client.Client, cluster func() uint64, options []grpc.DialOption) *conns.Pool {

@@ -2,7 +2,6 @@ package replicated
 
 import (
 	"context"
-	"log/slog"
 	"sync/atomic"
 	"time"
 
@@ -19,20 +18,14 @@ type service struct {
 	datanodepb.UnimplementedDatanodeServer
 	datanodepb.UnimplementedReplicationServer
 	program
-	node          *datanode.Node[*replica]
-	storage       *storage
-	peers         *conns.Pool
-	streams       *callstream.Client
-	pacer         *pacer.Pacer
-	metrics       *metrics
-	logger        *slog.Logger
-	streamsWrites bool
+	process
+	node    *datanode.Node[*replica]
+	storage *storage
+	peers   *conns.Pool
+	streams *callstream.Client
+	pacer   *pacer.Pacer
 	// opened is true once node is set.
 	opened atomic.Bool
-	// stopped ends after the handover, and aborted when the last requests must give up.
-	stopped, aborted context.Context
-	// fail stops the datanode.
-	fail context.CancelCauseFunc
 }
 
 // Ping implements datanode.Pinger.

@@ -80,11 +80,15 @@ func checkSize(bytes int) error {
 	return nil
 }
 
-func (s *service) write(ctx context.Context, request *datanodepb.WriteRequest) ([]byte, error) {
+func checkWrite(request *datanodepb.WriteRequest) error {
 	if n := len(request.GetWriteId()); n == 0 || n > maxWriteIDBytes {
-		return nil, metasrv.InvalidArgument("write_id", "has %d bytes, 1 to %d are allowed", n, maxWriteIDBytes)
+		return metasrv.InvalidArgument("write_id", "has %d bytes, 1 to %d are allowed", n, maxWriteIDBytes)
 	}
-	if err := checkSize(len(request.GetKey()) + len(request.GetValue())); err != nil {
+	return checkSize(len(request.GetKey()) + len(request.GetValue()))
+}
+
+func (s *service) write(ctx context.Context, request *datanodepb.WriteRequest) ([]byte, error) {
+	if err := checkWrite(request); err != nil {
 		return nil, err
 	}
 	if err := s.logSchema(ctx, request.GetRoute()); err != nil {
@@ -193,13 +197,18 @@ func (r *replica) appendAsLeader(ctx context.Context, route *datanode.Route, sto
 func (r *replica) resultOf(writeID []byte) ([]byte, error) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	switch outcome, ok := r.progress.ids.Get(writeID); {
+	return r.progress.resultOf(writeID, r.info.Region)
+}
+
+// resultOf returns the response to a write that has been applied.
+func (p *progress) resultOf(writeID []byte, region metasrv.RegionID) ([]byte, error) {
+	switch outcome, ok := p.ids.Get(writeID); {
 	case !ok:
-		return nil, metasrv.ErrOutcomeUnknown.With("region %s has changed its schema or its state during the write", r.info.Region)
+		return nil, metasrv.ErrOutcomeUnknown.With("region %s has changed its schema or its state during the write", region)
 	case outcome.Kind == writeids.Refused:
 		return nil, ErrRefused.With("%s", bytes.ToValidUTF8(outcome.Data, []byte("?")))
 	case outcome.Kind == writeids.Unknown:
-		return nil, ErrResultLost.With("region %s has executed the write, but has lost its result in a restart", r.info.Region)
+		return nil, ErrResultLost.With("region %s has executed the write, but has lost its result in a restart", region)
 	default:
 		return outcome.Data, nil
 	}

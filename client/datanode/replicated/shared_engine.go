@@ -1,0 +1,88 @@
+package replicated
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"io"
+
+	"golang.org/x/sync/semaphore"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/shared"
+	"github.com/metasrv/metasrv/internal/objectlog"
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
+)
+
+// objectEngine is a shared.Engine and a shared.Creator that keeps state machines in object logs. A
+// batch is an AppendRequest with only entries, and a snapshot is like the file of a replica.
+type objectEngine struct {
+	*process
+	store       shared.Store
+	newMachine  func(datanode.ReplicaInfo) StateMachine
+	minLogBytes int64
+	// snapshotMemory has snapshotBudget.
+	snapshotMemory *semaphore.Weighted
+}
+
+func (e *objectEngine) logConfig(info shared.RegionInfo) objectlog.Config {
+	return objectlog.Config{Store: e.store, Prefix: info.Prefix, MinLogBytes: e.minLogBytes}
+}
+
+func (e *objectEngine) emptyMachine(info shared.RegionInfo, isNew bool) memoryMachine {
+	machine := e.newMachine(datanode.ReplicaInfo{Region: info.Region, Table: info.Table, New: isNew, HasRole: true, Units: info.Units})
+	return memoryMachine{StateMachine: machine, logger: e.logger.With("region_id", info.Region)}
+}
+
+// Create stores the snapshot of an empty machine, with the schema that the region keeps for life.
+func (e *objectEngine) Create(ctx context.Context, info shared.RegionInfo) error {
+	machine, header := e.emptyMachine(info, true), &datanodepb.SnapshotHeader{Schema: info.Table.GetSchema()}
+	machine.setSchema(header.GetSchema())
+	err := objectlog.Create(ctx, e.logConfig(info), func(w io.Writer) error { return encodeSnapshot(w, header, machine.writeTo) })
+	return errors.Join(err, machine.close())
+}
+
+func (e *objectEngine) Open(ctx context.Context, info shared.RegionInfo) (_ *sharedRegion, err error) {
+	r := &sharedRegion{engine: e, info: info, turn: make(chan struct{}, 1), queued: make(chan struct{}, 1), due: make(chan struct{}, 1)}
+	if r.log, err = objectlog.Open(ctx, e.logConfig(info), info.Epoch, objectlog.Replay{Restore: r.restore, Apply: r.replay}); err != nil {
+		return nil, errors.Join(err, r.machine.close())
+	}
+	r.signalIfDue()
+	r.work.Go(func() { r.commitWrites(ctx) })
+	r.work.Go(func() { r.takeCheckpoints(ctx) })
+	return r, nil
+}
+
+// Close waits for the goroutines of the region, which end with the context of Open.
+func (e *objectEngine) Close(_ context.Context, r *sharedRegion) error {
+	r.work.Wait()
+	return r.machine.close()
+}
+
+// Purge has nothing to do, because the Node deletes the objects of the table.
+func (e *objectEngine) Purge(context.Context, shared.TableInfo) error { return nil }
+
+// restore replaces the state of a region that is opening.
+func (r *sharedRegion) restore(snapshot io.Reader) error {
+	if err := r.machine.close(); err != nil {
+		return err
+	}
+	return decodeSnapshot(snapshot, func(header *datanodepb.SnapshotHeader, data *bufio.Reader) error {
+		r.machine, r.progress = r.engine.emptyMachine(r.info, false), progressOf(header)
+		if err := r.machine.restore(header, data); err != nil {
+			return err
+		}
+		_, err := io.Copy(io.Discard, data) // verifies the checksum
+		return err
+	})
+}
+
+// replay applies a batch to a region that is opening.
+func (r *sharedRegion) replay(data []byte) error {
+	var batch datanodepb.AppendRequest
+	if err := proto.Unmarshal(data, &batch); err != nil {
+		return err
+	}
+	return r.apply(batch.GetEntries())
+}
