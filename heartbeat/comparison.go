@@ -52,6 +52,11 @@ func (ns *nodeState) compareTables(rules Rules, view state.View, reporter Report
 		for table := range ns.heldDrops { // the node may report no replica of them any more
 			ns.addDirtyTables(table)
 		}
+		for i := range ns.reports { // a digest doesn't show these
+			if reporter.IsOpening(&ns.reports[i]) {
+				ns.addDirtyTables(ns.reports[i].Region.Table())
+			}
+		}
 		if !ns.compareByDigest(reporter, out) {
 			ns.markAllTablesDirty()
 		}

@@ -39,6 +39,11 @@ type Reporter struct {
 	SharedStore metasrv.StoreID
 }
 
+// IsOpening reports whether r is a shared region that the node has not opened in its epoch yet.
+func (n Reporter) IsOpening(r *RegionReport) bool {
+	return n.SharedStore != 0 && r.LogEpoch != r.LeaderEpoch
+}
+
 // LeaseEligibility classifies a reported replica by its eligibility for a lease.
 type LeaseEligibility uint8
 

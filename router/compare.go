@@ -315,7 +315,7 @@ func (c *tableComparison) compareLeader(region *storagepb.RegionRecord, at int) 
 		return
 	}
 	if r.Leads() && r.LeaderEpoch == region.LeaderEpoch {
-		if isOpening(c.reporter, &r) {
+		if c.reporter.IsOpening(&r) {
 			c.Absent, c.Waits = append(c.Absent, heartbeat.Absence{Region: r.Region, Replica: r.Replica, Opening: true}), true
 		}
 		switch {

@@ -23,7 +23,7 @@ func matchesState(regions []byte, reporter heartbeat.Reporter, report []heartbea
 				continue
 			}
 			i, ok := findReportedReplica(report, matched, it.region.id, replica.id)
-			if !ok || replica.storageGeneration != reporter.StorageGeneration || isOpening(reporter, &report[i]) {
+			if !ok || replica.storageGeneration != reporter.StorageGeneration || reporter.IsOpening(&report[i]) {
 				return nil, false
 			}
 			if statuses[i], ok = matchReplica(&it.region, replica, &report[i]); !ok {

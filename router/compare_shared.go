@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/metasrv/metasrv/catalog"
-	"github.com/metasrv/metasrv/heartbeat"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -52,9 +51,4 @@ func (c *tableComparison) addOpenInstructions() error {
 		}})
 	}
 	return nil
-}
-
-// isOpening reports whether r is a shared region that its owner has not opened in its epoch yet.
-func isOpening(reporter heartbeat.Reporter, r *heartbeat.RegionReport) bool {
-	return reporter.SharedStore != 0 && r.LogEpoch != r.LeaderEpoch
 }

@@ -21,7 +21,7 @@ type silentNode struct {
 // isRepairable reports whether repairs may move the replicas of a node, or use it as a target.
 func isRepairable(s heartbeat.NodeStatus) bool {
 	info := s.Record.GetInfo()
-	return s.Role == metasrvpb.NodeRole_NODE_ROLE_DATANODE && info.GetKeepsLeases() && info.GetGroup() == ""
+	return s.Role == metasrvpb.NodeRole_NODE_ROLE_DATANODE && info.GetKeepsLeases() && info.GetGroup() == "" && info.GetSharedStoreId() == 0
 }
 
 // findSilentNodes updates the nodes in d.repairScan.

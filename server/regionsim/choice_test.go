@@ -128,7 +128,9 @@ func (c *cluster) checkChoice(ch choice, earlier state.View) {
 	case *storagepb.CreateProcedure:
 		switch spec := command.GetSpec(); spec.GetKind() {
 		case metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION, metasrvpb.ProcedureKind_PROCEDURE_KIND_ADD_REPLICA:
-			c.checkNewReplica(spec, ch, earlier)
+			if spec.GetTargetNodeId() < firstSharedNode {
+				c.checkNewReplica(spec, ch, earlier)
+			}
 		case metasrvpb.ProcedureKind_PROCEDURE_KIND_TRANSFER_LEADER:
 			if spec.GetParentId() != 0 {
 				c.checkNewLeader(spec.GetRegionId(), spec.GetTargetNodeId(), ch.before, earlier)

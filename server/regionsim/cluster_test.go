@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/frontend"
@@ -76,6 +77,7 @@ type cluster struct {
 	// hasHashes is true once a log has a record of StartHash.
 	hasHashes bool
 	regions   []*region
+	shared    sharedStorage
 	// tables has the names of all tables. backups has earlier states, the oldest first.
 	tables    []string
 	backups   []*machine.View
@@ -104,6 +106,7 @@ func newCluster(ctx context.Context, t *testing.T, s *schedule) *cluster {
 		t: t, ctx: ctx, began: time.Now(), quorum: newQuorum(cmp.Or(s.version, machine.EntryVersion)), timeouts: s.timeouts, loadWindow: s.loadWindow, latency: s.latency, broken: s.broken,
 		constraints: s.constraints, leases: []leaseSetting{lease}, severed: map[[2]uint64]bool{}, leading: make(chan struct{}, 1),
 	}
+	c.shared.dropped = map[metasrv.TableID]bool{}
 	c.quorum.onUnknownField = func(release string, field protoreflect.FullName) {
 		t.Errorf("seed %d: members of %s stop at %s", s.seed, release, field)
 	}
@@ -193,6 +196,9 @@ func (c *cluster) clientConfig(host *memnet.Host) client.Config {
 func (c *cluster) end() {
 	for _, n := range c.nodes {
 		n.wake()
+		n.kill()
+	}
+	for _, n := range c.shared.nodes {
 		n.kill()
 	}
 	c.work.Wait()

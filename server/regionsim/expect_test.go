@@ -197,6 +197,11 @@ func (c *cluster) isFailoverHalted() bool {
 			live++
 		}
 	}
+	for _, n := range c.shared.nodes {
+		if !n.silentSince.IsZero() {
+			silent = append(silent, slices.MaxFunc([]time.Time{n.silentSince, led}, time.Time.Compare))
+		}
+	}
 	for _, first := range silent {
 		fell := 0
 		for _, at := range silent {

@@ -10,11 +10,11 @@ type faultKind struct {
 	make func(f *fault)
 	// exclusive is set if the fault must not overlap with other faults.
 	exclusive bool
-	// extra is set if schedule.constrain or schedule.addAlters adds the events of this kind.
+	// extra is set if schedule.constrain, addAlters or addShared adds the events of this kind.
 	extra bool
 }
 
-var kinds = []faultKind{
+var kinds = append([]faultKind{
 	{name: "crash", make: (*fault).crash},
 	{name: "restart", make: (*fault).restart},
 	{name: "pause", make: (*fault).sleepingNode},
@@ -73,7 +73,7 @@ var kinds = []faultKind{
 	{name: "reserve", make: (*fault).reserve, extra: true},
 	{name: "wrong-reports", make: (*fault).wrongReports, extra: true},
 	{name: "overload", make: (*fault).overload, extra: true},
-}
+}, sharedKinds...)
 
 func running(n *datanode) bool { return n.process != nil && n.asleep == nil && !n.busy }
 

@@ -41,6 +41,9 @@ func readPlan(v state.View) *plan {
 		if s := record.Table.GetState(); s == metasrvpb.TableState_TABLE_STATE_ABORTING || s == metasrvpb.TableState_TABLE_STATE_DROPPING {
 			continue
 		}
+		if router.IsShared(record.Route) { // sharedRegion has their checks
+			continue
+		}
 		regions := record.Route.GetRegions()
 		part := func(option string) uint64 {
 			if record.Table.GetRetention() != nil {

@@ -151,7 +151,13 @@ func (c *cluster) heal() {
 			f.undrain(n)
 		}
 	}
-	if c.hasOldAddress() { // regions learn new addresses only from cluster version 4 on
+	for _, n := range c.shared.nodes {
+		if n.current() != nil {
+			f.undrainShared(n)
+		}
+	}
+	// Regions learn new addresses only from cluster version 4 on, and shared stores need version 5.
+	if c.hasOldAddress() || len(c.shared.regions) > 0 {
 		f.upgrade()
 	}
 	if c.restored.IsZero() {

@@ -96,6 +96,7 @@ func (s *schedule) settings() []setting {
 		{"repair-after", &s.repairAfter},
 		{"zones", &s.zones},
 		{"copy-limits", &s.limits},
+		{"shared-nodes", &s.sharedNodes},
 	}
 }
 

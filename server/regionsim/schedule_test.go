@@ -35,6 +35,8 @@ type schedule struct {
 	// secured turns TLS and roles on, except for --auth of the member lacksAuth.
 	secured   bool
 	lacksAuth string
+	// sharedNodes is the first number of datanodes with a shared store.
+	sharedNodes int
 	// timeouts configure the members.
 	timeouts
 	constraints
@@ -93,8 +95,9 @@ func newSchedule(seed uint64, chosen []faultKind) *schedule {
 			number: i, pause: time.Duration(r.Int64N(int64(calm))), kind: drawn[r.IntN(len(drawn))], seed: r.Uint64(),
 		})
 	}
-	s.constrain(slices.DeleteFunc(slices.Clone(chosen), func(k faultKind) bool { return !k.extra || k.name == "alter" }))
+	s.constrain(slices.DeleteFunc(slices.Clone(chosen), func(k faultKind) bool { return !k.extra || k.name == "alter" || isSharedKind(k) }))
 	s.addAlters(chosen)
+	s.addShared(chosen)
 	return s
 }
 

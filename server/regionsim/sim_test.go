@@ -136,6 +136,9 @@ func run(t *testing.T, s *schedule) *outcome {
 		if len(s.rates) > s.nodes {
 			c.writeToGroup()
 		}
+		if s.sharedNodes > 0 {
+			c.startShared(s.sharedNodes)
+		}
 		c.pause(5 * time.Second)
 		c.watchPlacement()
 		c.work.Go(c.watchHealth)
@@ -145,6 +148,7 @@ func run(t *testing.T, s *schedule) *outcome {
 		c.checkWritten()
 		c.checkRebuilt()
 		c.checkHealed()
+		c.checkSharedHealed()
 		c.checkEventLog()
 		c.checkSchemas()
 		c.checkEventuallyNone(c.limitMismatches)

@@ -69,7 +69,7 @@ func drawRoute(t *rapid.T) *storagepb.RouteRecord {
 		TableId: number.Draw(t, "table"), RouteVersion: number.Draw(t, "version"), Replicas: uint32(number.Draw(t, "wanted")),
 		UncleanFailover: rapid.Bool().Draw(t, "unclean"), Storage: metasrvpb.StorageKind(rapid.Int32Range(-1, 3).Draw(t, "storage")),
 		NextRegionNumber:  uint32(number.Draw(t, "next region")),
-		MinInSyncReplicas: uint32(number.Draw(t, "minimum")), MinInSyncIsExplicit: rapid.Bool().Draw(t, "explicit"),
+		MinInSyncReplicas: uint32(number.Draw(t, "minimum")), MinInSyncIsExplicit: rapid.Bool().Draw(t, "explicit"), SharedStoreId: number.Draw(t, "store"),
 		RequiredAbilities: rapid.SliceOfN(rapid.SampledFrom([]metasrvpb.Ability{-1, 0, 1, 5, 300}), 0, 3).Draw(t, "abilities"),
 	}
 	for range rapid.IntRange(0, 5).Draw(t, "regions") {
@@ -100,7 +100,7 @@ func drawCreation(t *rapid.T) *storagepb.CreateTable {
 		CreationToken: number.Draw(t, "token"), CreationTimeoutMs: number.Draw(t, "timeout"),
 		WallTimeMs: rapid.Int64().Draw(t, "time"), Commit: rapid.Bool().Draw(t, "commit"),
 		Replicas: uint32(number.Draw(t, "wanted")), UncleanFailover: rapid.Bool().Draw(t, "unclean"),
-		MinInSyncReplicas: uint32(number.Draw(t, "minimum")),
+		MinInSyncReplicas: uint32(number.Draw(t, "minimum")), SharedStoreId: number.Draw(t, "store"),
 	}
 	for range rapid.IntRange(0, 5).Draw(t, "regions") {
 		region := &storagepb.PlannedRegion{Partition: drawPartition(t)}
