@@ -356,6 +356,19 @@ mixed-history: $(BIN)/released/04c172bf/kv ## Like kit-history, with examples/kv
 	@$(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/metasrv ./examples/kv
 	$(KIT_HISTORY) -program $(BIN)/kv -released $< -compare-and-set=false
 
+.PHONY: shared-storage
+shared-storage: ## Check histories of examples/kv on an S3 server, and the times of a failover and a drain (needs MINIO)
+	@$(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/metasrv ./examples/kv
+	$(SHARED_STORAGE) -run '^TestSharedStorage$$'
+
+.PHONY: bench-shared-storage
+bench-shared-storage: ## Measure the latency of a write on an S3 server, and its requests to the store (needs MINIO)
+	@$(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/metasrv ./examples/kv
+	$(SHARED_STORAGE) -run '^$$' -bench SharedWrite -benchtime 1x -count $(ROUNDS)
+
+MINIO ?= minio
+SHARED_STORAGE = $(GO) test -count=1 -v -timeout 30m ./internal/kithistory -minio $(MINIO) -metasrv $(BIN)/metasrv -program $(BIN)/kv -compare-and-set=false
+
 define KIT_HISTORY
 private='unshare --mount --propagation private'
 $$private true 2> /dev/null || private=

@@ -93,7 +93,7 @@ func (c *Cluster) AwaitInSync(ctx context.Context) error {
 					inSync++
 				}
 			}
-			if inSync < Size || region.GetProblem() != "" {
+			if inSync < c.replicas() || region.GetProblem() != "" {
 				return fmt.Errorf("region %v has %d replicas in sync: %v", metasrv.RegionID(region.GetRegionId()), inSync, region)
 			}
 		}

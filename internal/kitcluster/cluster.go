@@ -1,5 +1,5 @@
 // Package kitcluster runs a database on package replicated as local processes: one metasrv member
-// and three datanodes, with one table. make bench-kit and make kit-history use it.
+// and three datanodes, with one table. make bench-kit, kit-history and shared-storage use it.
 package kitcluster
 
 import (
@@ -11,20 +11,24 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/datanode/replicated"
 	"github.com/metasrv/metasrv/client/frontend"
+	"github.com/metasrv/metasrv/internal/links"
 	"github.com/metasrv/metasrv/internal/ports"
 	"github.com/metasrv/metasrv/internal/proc"
 )
 
 const (
-	// Size is the number of datanodes, and of the replicas of each region.
+	// Size is the number of datanodes, and of the replicas of each region without a Store.
 	Size = 3
 	// Table is the name of the table.
 	Table = "t"
+	// Clients is the name of this process in Config.Links.
+	Clients = "clients"
 )
 
 // Config describes a cluster.
@@ -35,6 +39,12 @@ type Config struct {
 	Released map[int]string
 	// MetasrvFlags are further flags of metasrv dev.
 	MetasrvFlags []string
+	// Store is the location of a shared store, or empty. With one, each region has one replica.
+	Store string
+	// NodeEnv has further environment variables, by the index of a datanode.
+	NodeEnv map[int][]string
+	// Links carries the calls to the datanodes, if it is not nil.
+	Links *links.ProxyNetwork
 	// Dir is an existing folder for the logs and the data.
 	Dir     string
 	Regions uint32
@@ -47,6 +57,13 @@ func (c Config) NodeDir(node int) string { return filepath.Join(c.Dir, nodeName(
 
 func (c Config) dataDir(node int) string { return filepath.Join(c.NodeDir(node), "data") }
 
+func (c Config) replicas() int {
+	if c.Store != "" {
+		return 1
+	}
+	return Size
+}
+
 func nodeName(node int) string { return fmt.Sprint("datanode-", node+1) }
 
 // Cluster is a running database. Its methods take the index of a datanode, which is its id minus 1.
@@ -57,7 +74,8 @@ type Cluster struct {
 	Client *replicated.Client
 
 	grpcAddr, httpAddr string
-	nodeAddrs          []string
+	// A datanode listens at its listenAddr, and others dial its nodeAddr.
+	listenAddrs, nodeAddrs []string
 	// started has the last start of each datanode.
 	started [Size]time.Time
 }
@@ -68,7 +86,15 @@ func Start(ctx context.Context, cfg Config) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Cluster{Config: cfg, grpcAddr: addrs[0], httpAddr: addrs[1], nodeAddrs: addrs[2:]}
+	c := &Cluster{Config: cfg, grpcAddr: addrs[0], httpAddr: addrs[1], listenAddrs: addrs[2:], nodeAddrs: slices.Clone(addrs[2:])}
+	if cfg.Links != nil {
+		cfg.Links.RegisterProcess(Clients, os.Getpid())
+		for node, addr := range c.listenAddrs {
+			if c.nodeAddrs[node], err = cfg.Links.StartProxy(nodeName(node), addr); err != nil {
+				return nil, err
+			}
+		}
+	}
 	if c.Client, err = c.NewClient(); err != nil {
 		return nil, err
 	}
@@ -92,12 +118,14 @@ func (c *Cluster) start(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
-	table := frontend.KeyValueTable(Table, c.Regions, Size)
-	if len(c.Released) == 0 { // released datanodes don't support the minimum
+	table, create := frontend.KeyValueTable(Table, c.Regions, uint32(c.replicas())), c.Client.CreateTable
+	if c.Store != "" {
+		create = c.Client.CreateSharedTable
+	} else if len(c.Released) == 0 { // released datanodes don't support the minimum
 		table.MinInSyncReplicas = 2
 	}
 	table.CreationTimeoutMs = uint64(c.Timeout.Milliseconds())
-	if err := c.Client.CreateTable(ctx, table); err != nil {
+	if err := create(ctx, table); err != nil {
 		return fmt.Errorf("create the table: %w", err)
 	}
 	return c.AwaitInSync(ctx)
@@ -120,11 +148,23 @@ func (c *Cluster) StartMember() (err error) {
 func (c *Cluster) StartNode(node int) (err error) {
 	c.started[node] = time.Now()
 	program := cmp.Or(c.Released[node], c.Datanode)
-	cmd := exec.Command(program, "-id", fmt.Sprint(node+1), "-addr", c.nodeAddrs[node], "-dir", c.dataDir(node), "-metasrv", c.grpcAddr, "serve")
+	cmd := exec.Command(program, "-id", fmt.Sprint(node+1), "-addr", c.nodeAddrs[node], "-metasrv", c.grpcAddr)
+	if c.Store != "" {
+		cmd.Args = append(cmd.Args, "-store", c.Store)
+	} else {
+		cmd.Args = append(cmd.Args, "-dir", c.dataDir(node))
+	}
+	if c.Links != nil {
+		cmd.Args = append(cmd.Args, "-listen", c.listenAddrs[node])
+	}
+	cmd.Args, cmd.Env = append(cmd.Args, "serve"), append(os.Environ(), c.NodeEnv[node]...)
 	if c.Nodes[node], err = proc.Start(cmd, proc.Config{Dir: c.Dir, Name: nodeName(node)}); err != nil {
 		return err
 	}
 	c.Nodes[node].StopTimeout = c.Timeout
+	if c.Links != nil {
+		c.Links.RegisterProcess(nodeName(node), c.Nodes[node].PID())
+	}
 	return nil
 }
 

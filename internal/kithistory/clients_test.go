@@ -82,7 +82,7 @@ func (f *frontend) read(ctx context.Context, key string) (string, error) {
 	return string(value), err
 }
 
-func (f *frontend) write(ctx context.Context, key string, op operation) {
+func (f *frontend) write(ctx context.Context, key string, op operation) error {
 	request := op.value
 	if op.kind == compareAndSet {
 		request = "\xff" + op.old + "\xff" + op.value
@@ -91,6 +91,7 @@ func (f *frontend) write(ctx context.Context, key string, op operation) {
 	_, err := f.db.Write(ctx, kitcluster.Table, key, []byte(request))
 	op.value, op.outcome = shorten(op.value), outcomeOf(err)
 	f.history.record(f.id, key, began, op)
+	return err
 }
 
 func outcomeOf(err error) outcome {

@@ -38,7 +38,7 @@ type run struct {
 	disks []*disk
 }
 
-func must(t *testing.T, err error) {
+func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
@@ -58,24 +58,35 @@ func TestKitHistory(t *testing.T) {
 	r.injectFaults()
 	must(t, r.AwaitInSync(t.Context()))
 	stopClients()
+	r.readAllKeys()
+}
+
+// readAllKeys adds a last read of each key to the history.
+func (r *run) readAllKeys() {
 	reader := &frontend{db: r.Client, history: r.history}
 	for _, key := range r.history.keys() {
-		_, err := reader.read(t.Context(), key)
-		must(t, err)
+		_, err := reader.read(r.t.Context(), key)
+		must(r.t, err)
 	}
-	must(t, r.CheckRunning())
+	must(r.t, r.CheckRunning())
+}
+
+// dirKeptOnFailure returns a new folder, which is removed only if the test passes.
+func dirKeptOnFailure(t testing.TB) string {
+	dir, err := os.MkdirTemp("", "kit-history-")
+	must(t, err)
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Logf("the logs and disks are in %s", dir)
+			return
+		}
+		must(t, os.RemoveAll(dir))
+	})
+	return dir
 }
 
 func (r *run) startCluster() {
-	dir, err := os.MkdirTemp("", "kit-history-")
-	must(r.t, err)
-	r.t.Cleanup(func() {
-		if r.t.Failed() {
-			r.t.Logf("the logs and disks are in %s", dir)
-			return
-		}
-		must(r.t, os.RemoveAll(dir))
-	})
+	dir := dirKeptOnFailure(r.t)
 	cfg := kitcluster.Config{
 		Metasrv: *metasrvProgram, Datanode: *datanodeProgram, Dir: dir, Regions: 2, Timeout: 2 * time.Minute,
 		MetasrvFlags: []string{"--region-lease", lease.String(), "--suspect-after", lease.String(), "--heartbeat-interval", "250ms", "--log-level", "info"},
@@ -90,6 +101,7 @@ func (r *run) startCluster() {
 			r.disks = append(r.disks, d)
 		}
 	}
+	var err error
 	r.Cluster, err = kitcluster.Start(r.t.Context(), cfg)
 	must(r.t, err)
 	r.t.Cleanup(r.Close)

@@ -22,6 +22,7 @@ type ProxyNetwork struct {
 	mu        sync.Mutex
 	paused    map[flow]chan struct{}
 	conns     map[net.Conn]link
+	received  map[link]int64
 	closed    bool
 	running   sync.WaitGroup
 	listeners []net.Listener
@@ -42,7 +43,7 @@ type target struct{ name, addr string }
 
 // New returns a ProxyNetwork without proxies.
 func New() *ProxyNetwork {
-	return &ProxyNetwork{paused: map[flow]chan struct{}{}, conns: map[net.Conn]link{}}
+	return &ProxyNetwork{paused: map[flow]chan struct{}{}, conns: map[net.Conn]link{}, received: map[link]int64{}}
 }
 
 // StartProxy starts a proxy that forwards to the named process at addr, and returns the proxy's
@@ -129,6 +130,13 @@ func (l *ProxyNetwork) ResetConnections(name string) {
 	}
 }
 
+// Bytes returns how much one process has sent to another through the proxies.
+func (l *ProxyNetwork) Bytes(from, to string) int64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.received[link{from, to}]
+}
+
 func (l *ProxyNetwork) accept(port net.Listener) {
 	for {
 		conn, err := port.Accept()
@@ -179,6 +187,9 @@ func (l *ProxyNetwork) copy(to, from net.Conn, direction link, calls flow) {
 	buffer := make([]byte, 64<<10)
 	for {
 		n, err := from.Read(buffer)
+		l.mu.Lock()
+		l.received[direction] += int64(n)
+		l.mu.Unlock()
 		l.waitWhilePaused(calls)
 		l.waitWhilePaused(flow{link: direction})
 		if n > 0 {

@@ -17,7 +17,7 @@ import (
 )
 
 // NewS3 returns an S3-compatible server with the bucket "backups".
-func NewS3(t *testing.T) (http.Handler, *s3mem.Backend) {
+func NewS3(t testing.TB) (http.Handler, *s3mem.Backend) {
 	t.Helper()
 	backend := s3mem.New()
 	if err := backend.CreateBucket("backups"); err != nil {
@@ -27,7 +27,7 @@ func NewS3(t *testing.T) (http.Handler, *s3mem.Backend) {
 }
 
 // Start starts a server on loopback. The environment names it.
-func Start(t *testing.T, h http.Handler) {
+func Start(t testing.TB, h http.Handler) {
 	t.Helper()
 	server := httptest.NewServer(h)
 	t.Cleanup(server.Close)
@@ -35,7 +35,7 @@ func Start(t *testing.T, h http.Handler) {
 }
 
 // SetEnv names a server in the environment, and hides the credentials of the user.
-func SetEnv(t *testing.T, address string) {
+func SetEnv(t testing.TB, address string) {
 	t.Helper()
 	confineTo(t, address)
 	none := filepath.Join(t.TempDir(), "none")
@@ -48,7 +48,7 @@ func SetEnv(t *testing.T, address string) {
 }
 
 // SetDialer replaces all transports of the S3 library by one that has no proxy, and uses dial.
-func SetDialer(t *testing.T, dial func(ctx context.Context, network, addr string) (net.Conn, error)) {
+func SetDialer(t testing.TB, dial func(ctx context.Context, network, addr string) (net.Conn, error)) {
 	ofLibrary, standard := minio.DefaultTransport, http.DefaultTransport
 	t.Cleanup(func() { minio.DefaultTransport, http.DefaultTransport = ofLibrary, standard })
 	http.DefaultTransport = &http.Transport{DialContext: dial}
@@ -58,7 +58,7 @@ func SetDialer(t *testing.T, dial func(ctx context.Context, network, addr string
 }
 
 // confineTo hides the roles of the user, and refuses all addresses except the mock at url.
-func confineTo(t *testing.T, url string) {
+func confineTo(t testing.TB, url string) {
 	for _, name := range []string{
 		"AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI",
 		"METASRV_BACKUP_INSTANCE_ROLE", "AWS_ROLE_ARN", "AWS_ENDPOINT_URL", "AWS_EC2_METADATA_DISABLED",
