@@ -32,8 +32,12 @@ const (
 	defaultLease = 3 * time.Second
 
 	drainedRegions, maxDrainTime, maxDrainWait = 100, 10 * time.Second, time.Second
-	// drainWritePause is the pause between two writes to each region that is drained.
-	drainWritePause = 500 * time.Millisecond
+	// drainWritePause is the pause between two writes to each region that is drained. The
+	// regions take turns, so some write meets the beginning of a move. More load would saturate a
+	// server that shares two cores with the cluster.
+	drainWritePause = 2 * time.Second
+	// smallRegionBytes is the size of a drained region. The pings of all datanodes have less.
+	smallRegionBytes = 32 << 10
 )
 
 // sharedRun is a cluster with default settings on shared storage.
@@ -254,18 +258,21 @@ func (r *sharedRun) drain() {
 	}
 	first, err := r.KeysLedBy(r.t.Context(), node, "before-")
 	must(r.t, err)
-	r.writeOnce(first)
+	filler := &frontend{db: r.Client, history: r.history}
+	for _, key := range first {
+		must(r.t, filler.write(r.t.Context(), key, operation{kind: put, value: string(loadgen.RandomValue(smallRegionBytes))}))
+	}
 	before := r.tableKeys()
 
 	var took time.Duration
 	writing, stop := context.WithCancel(r.t.Context())
 	go func() {
 		defer stop()
-		time.Sleep(2 * drainWritePause)
+		time.Sleep(drainWritePause)
 		began := time.Now()
 		err = r.Drain(writing, node)
 		took = time.Since(began)
-		time.Sleep(2 * drainWritePause)
+		time.Sleep(drainWritePause)
 	}()
 	slowest := r.timeWrites(writing, keys)
 	must(r.t, err)
@@ -278,8 +285,8 @@ func (r *sharedRun) drain() {
 	}
 	r.t.Logf("%d regions were drained in %s; the slowest request took %s; the datanodes got %d bytes from each other, and %d from clients",
 		len(keys), took.Round(time.Millisecond), slowest.Round(time.Millisecond), between, fromClients)
-	if took >= maxDrainTime || slowest >= maxDrainWait || between > 0 || fromClients == 0 {
-		r.t.Errorf("want under %s, under %s, and only bytes from clients", maxDrainTime, maxDrainWait)
+	if took >= maxDrainTime || slowest >= maxDrainWait || between >= smallRegionBytes || fromClients < drainedRegions*smallRegionBytes {
+		r.t.Errorf("want under %s, under %s, and only pings between datanodes", maxDrainTime, maxDrainWait)
 	}
 	if left, err := r.KeysLedBy(r.t.Context(), node, ""); err != nil || len(left) > 0 {
 		r.t.Errorf("the datanode still has %d regions (%v)", len(left), err)
