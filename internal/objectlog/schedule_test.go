@@ -253,7 +253,7 @@ func TestRandomSchedules(t *testing.T) {
 	for n := first; n < first+count; n++ {
 		synctest.Test(t, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(n, 0))
-			s := &schedule{t: t, store: &storetest.Memory{PageSize: 2 + random.IntN(30)}, random: random, faultRate: 0.01 + 0.05*random.Float64()}
+			s := &schedule{t: t, store: &storetest.Memory{PageSize: random.IntN(2) * (2 + random.IntN(30))}, random: random, faultRate: 0.01 + 0.05*random.Float64()}
 			if s.run(); t.Failed() {
 				t.Logf("replay with SEED=%d", n)
 			}

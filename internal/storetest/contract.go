@@ -21,7 +21,8 @@ func CheckContract(t *testing.T, store shared.Store) {
 		for _, key := range want {
 			objects = append(objects, shared.Object{Key: key, Size: int64(len(key))})
 		}
-		if got, err := shared.ListAll(ctx, store, prefix, after); err != nil || !slices.Equal(got, objects) {
+		got, err := shared.ListAll(ctx, store, prefix, after)
+		if err != nil || !slices.EqualFunc(got, objects, func(a, b shared.Object) bool { return a.Key == b.Key && a.Size == b.Size }) {
 			t.Errorf("prefix %q after %q has %v, %v; want %v", prefix, after, got, err, objects)
 		}
 	}

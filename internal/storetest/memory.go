@@ -16,7 +16,8 @@ import (
 // Memory is a shared.Store in memory. Its zero value is an empty store. Its calls never block, and
 // ignore their context. Use Intercept for faults.
 type Memory struct {
-	// PageSize is the maximum number of objects that List returns. 0: no limit.
+	// PageSize is the maximum number of objects that List returns. 0: no limit, and List sets
+	// Object.Last.
 	PageSize int
 
 	mu      sync.Mutex
@@ -53,6 +54,8 @@ func (m *Memory) List(_ context.Context, prefix, after string) ([]shared.Object,
 	page := m.list(prefix, after)
 	if m.PageSize > 0 && len(page) > m.PageSize {
 		page = page[:m.PageSize]
+	} else if m.PageSize == 0 && len(page) > 0 {
+		page[len(page)-1].Last = true
 	}
 	return page, nil
 }

@@ -36,6 +36,8 @@ type Object struct {
 	Key string
 	// Size is in bytes.
 	Size int64
+	// Last means that the listing ends here, which saves a call. A Store need not set it.
+	Last bool
 }
 
 // ListAll returns all objects whose keys begin with prefix and are greater than after, in order.
@@ -50,5 +52,8 @@ func ListAll(ctx context.Context, store Store, prefix, after string) ([]Object, 
 			return all, nil
 		}
 		all, after = append(all, page...), page[len(page)-1].Key
+		if page[len(page)-1].Last {
+			return all, nil
+		}
 	}
 }

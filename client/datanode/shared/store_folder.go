@@ -179,6 +179,9 @@ func (s *folderStore) List(ctx context.Context, prefix, after string) ([]Object,
 	if len(page) == 0 && len(keys) > 0 && ctx.Err() == nil {
 		return s.List(ctx, prefix, after) // newer objects may have replaced the deleted ones
 	}
+	if len(page) > 0 && len(page) == len(keys) {
+		page[len(page)-1].Last = true
+	}
 	return page, cmp.Or(ctx.Err(), s.checkMounted())
 }
 

@@ -103,10 +103,16 @@ func (s store) List(ctx context.Context, prefix, after string) ([]shared.Object,
 		}
 		page = append(page, shared.Object{Key: strings.TrimPrefix(o.Key, s.Prefix), Size: o.Size})
 		if len(page) == pageSize {
-			break
+			return page, nil
 		}
 	}
-	return page, ctx.Err() // the library ends a cancelled listing without an error
+	if err := ctx.Err(); err != nil { // the library ends a cancelled listing without an error
+		return nil, err
+	}
+	if len(page) > 0 {
+		page[len(page)-1].Last = true
+	}
+	return page, nil
 }
 
 func (s store) Delete(ctx context.Context, keys []string) error {
