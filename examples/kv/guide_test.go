@@ -14,9 +14,11 @@ import (
 	"github.com/metasrv/metasrv/internal/suite"
 )
 
-// blocksOfGuide returns the code blocks of the guide in one language.
-func blocksOfGuide(t *testing.T, language string) (blocks []string) {
-	for _, match := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(read(t, "../../docs/building-a-database.md"), -1) {
+const mainGuide, sharedGuide = "../../docs/building-a-database.md", "../../docs/shared-storage.md"
+
+// blocksOfGuide returns the code blocks of a guide in one language.
+func blocksOfGuide(t *testing.T, guide, language string) (blocks []string) {
+	for _, match := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(read(t, guide), -1) {
 		blocks = append(blocks, match[1])
 	}
 	return blocks
@@ -33,7 +35,7 @@ func read(t *testing.T, file string) string {
 
 func TestGuideHasTheWholeProgram(t *testing.T) {
 	_, main, _ := strings.Cut(read(t, "main.go"), "\n")
-	if diff := cmp.Diff(read(t, "store.go")+"\n"+main, strings.Join(blocksOfGuide(t, "go"), "\n")); diff != "" {
+	if diff := cmp.Diff(read(t, "store.go")+"\n"+main, strings.Join(blocksOfGuide(t, mainGuide, "go"), "\n")); diff != "" {
 		t.Error(diff)
 	}
 }
@@ -41,8 +43,9 @@ func TestGuideHasTheWholeProgram(t *testing.T) {
 // The commands run as they are pasted, without pauses, but on free ports.
 func TestCommandsOfTheGuide(t *testing.T) {
 	suite.E2E(t)
-	blocks := blocksOfGuide(t, "sh")
+	blocks := blocksOfGuide(t, mainGuide, "sh")
 	t.Run("kv", func(t *testing.T) { runCommands(t, blocks[1], "^red\n$") })
+	t.Run("shared", func(t *testing.T) { runCommands(t, blocksOfGuide(t, sharedGuide, "sh")[0], "^red\n$") })
 	t.Run("pebble", func(t *testing.T) { runCommands(t, blocks[3], "\napple\tgreen\nplum\tblue\n") })
 }
 
