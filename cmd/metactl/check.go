@@ -43,8 +43,11 @@ func (a *app) checkCommand() *cobra.Command {
 It names the rule of docs/datanode-protocol.md that each failure breaks, and lists what it doesn't check.
 
 In the arguments of COMMAND, it replaces {id} by the node's id, {dir} by its data folder, and {metasrv} by the
-member's address. At {addr}, the program must serve the gRPC service metasrv.datanode.v1.Datanode.`,
+member's address. At {addr}, the program must serve the gRPC service metasrv.datanode.v1.Datanode.
+
+With --shared, it also serves a bucket. It replaces {store} by s3://BUCKET, and sets the AWS_* variables for it.`,
 		Example: `  metactl check datanode --strict -- ./kv -id {id} -addr {addr} -dir {dir} -metasrv {metasrv} serve
+  metactl check datanode --shared -- ./kv -id {id} -addr {addr} -store {store} -metasrv {metasrv} serve
   metactl check datanode --only fencing -- python3 datanode.py {id} {addr} {dir} {metasrv}`,
 		Args: expectArgs(cobra.MinimumNArgs(1), "a COMMAND"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -54,9 +57,11 @@ member's address. At {addr}, the program must serve the gRPC service metasrv.dat
 	}
 	cmd.Long += describeScenarios("Scenarios", conformance.Scenarios())
 	cmd.Long += describeScenarios("With --strict, also", conformance.StrictScenarios())
+	cmd.Long += describeScenarios("With --shared, instead", conformance.SharedScenarios())
 	cmd.Flags().SetInterspersed(false)
+	cmd.Flags().BoolVar(&cfg.Shared, "shared", false, "check a datanode on shared storage; these scenarios are always strict")
 	cmd.Flags().BoolVar(&cfg.Strict, "strict", false, "also run the strict scenarios, which overwrite keys, retry writes and write large values")
-	cmd.Flags().IntVar(&cfg.LogMiB, "log-mib", conformance.DefaultLogMiB, "`N` MiB to write in the scenario snapshot; more than the datanode keeps in its log")
+	cmd.Flags().IntVar(&cfg.LogMiB, "log-mib", conformance.DefaultLogMiB, "`N` MiB to write in the scenario snapshot, and with --shared; more than the datanode keeps in its log")
 	cmd.Flags().StringSliceVar(&only, "only", nil, "`SCENARIO,…` run only these scenarios")
 	cmd.Flags().DurationVar(&cfg.Timeout, "step-timeout", 30*time.Second, "`DURATION` longest wait for the datanodes in each step")
 	perf := commandStub(commandHint{name: "perf", equivalent: "metactl bench"}) // as in etcdctl
@@ -72,15 +77,21 @@ func describeScenarios(title string, scenarios []conformance.Scenario) string {
 }
 
 // availableScenarios returns the scenarios of a check. It fails if only names another one.
-func availableScenarios(strict bool, only []string) ([]conformance.Scenario, error) {
+func availableScenarios(cfg conformance.Config, only []string) ([]conformance.Scenario, error) {
 	scenarios := conformance.Scenarios()
-	if strict {
+	if cfg.Shared {
+		scenarios = conformance.SharedScenarios()
+	} else if cfg.Strict {
 		scenarios = append(scenarios, conformance.StrictScenarios()...)
 	}
 	for _, name := range only {
 		named := func(s conformance.Scenario) bool { return s.Name == name }
 		switch {
 		case slices.ContainsFunc(scenarios, named):
+		case cfg.Shared:
+			return nil, usagef("--only names %q, which is not a scenario of --shared", name)
+		case slices.ContainsFunc(conformance.SharedScenarios(), named):
+			return nil, usagef("--only names %q, which needs --shared", name)
 		case slices.ContainsFunc(conformance.StrictScenarios(), named):
 			return nil, usagef("--only names %q, which needs --strict", name)
 		default:
@@ -91,7 +102,7 @@ func availableScenarios(strict bool, only []string) ([]conformance.Scenario, err
 }
 
 func (a *app) checkDatanode(ctx context.Context, cfg conformance.Config, only []string) error {
-	scenarios, err := availableScenarios(cfg.Strict, only)
+	scenarios, err := availableScenarios(cfg, only)
 	if err != nil {
 		return err
 	}

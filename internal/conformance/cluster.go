@@ -53,6 +53,10 @@ type cluster struct {
 	admin        *client.Client
 	frontend     *frontend.Frontend
 	nodes        []*node
+	// store is nil without Config.Shared.
+	store *objectStore
+	// processes counts the results of storageOf.
+	processes int
 }
 
 // node is one copy of the program.
@@ -60,6 +64,7 @@ type node struct {
 	datanodepb.DatanodeClient
 	id        uint64
 	addr, dir string
+	bucket    string
 	process   *proc.Process
 	// kill ends the process like kill -9. It can be repeated.
 	kill func()
@@ -118,8 +123,11 @@ func (c *cluster) start() {
 	c.frontend = frontend.New(c.admin)
 	c.cleanups = append(c.cleanups, c.frontend.Close)
 	for i, addr := range addrs[5:] {
-		n := &node{DatanodeClient: datanodepb.NewDatanodeClient(c.dial(addr)), id: uint64(i + 1), addr: addr}
+		n := &node{DatanodeClient: datanodepb.NewDatanodeClient(c.dial(addr)), id: uint64(i + 1), addr: addr, bucket: mainBucket}
 		n.dir, c.nodes = filepath.Join(c.Dir, fmt.Sprint("node-", n.id)), append(c.nodes, n)
+	}
+	if c.Shared {
+		c.startStore()
 	}
 	c.startNodes(c.nodes...)
 }
@@ -145,7 +153,7 @@ func (c *cluster) startMember() {
 func (c *cluster) startNodes(nodes ...*node) {
 	for _, n := range nodes {
 		c.must(os.MkdirAll(n.dir, 0o750))
-		c.relay.expectProcess(n.id, n.dir)
+		c.relay.expectProcess(n.id, c.storageOf(n))
 		c.supervise(n, c.startProcess(n, fmt.Sprint("node-", n.id)))
 	}
 	for _, n := range nodes {
@@ -153,15 +161,27 @@ func (c *cluster) startNodes(nodes ...*node) {
 	}
 }
 
+// storageOf names what the storage_uuid of the next process of n identifies.
+func (c *cluster) storageOf(n *node) string {
+	if !c.Shared {
+		return n.dir
+	}
+	c.processes++
+	return fmt.Sprintf("process %d (node %d)", c.processes, n.id)
+}
+
 // startProcess starts the program for n. name is the name of its log.
 func (c *cluster) startProcess(n *node, name string) *proc.Process {
-	values := strings.NewReplacer("{id}", fmt.Sprint(n.id), "{addr}", n.addr, "{dir}", n.dir, "{metasrv}", c.memberConfig.AdvertiseGRPCAddr)
+	values := strings.NewReplacer("{id}", fmt.Sprint(n.id), "{addr}", n.addr, "{dir}", n.dir, "{metasrv}", c.memberConfig.AdvertiseGRPCAddr, "{store}", "s3://"+n.bucket)
 	cmd := exec.Command(c.Command[0])
 	for _, arg := range c.Command[1:] {
 		cmd.Args = append(cmd.Args, values.Replace(arg))
 	}
 	// The settings for the caller's own cluster must not lead the program there.
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "METASRV_") || strings.HasPrefix(v, "METACTL_") })
+	if c.Shared {
+		cmd.Env = c.store.environment(cmd.Env, n.id)
+	}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	process, err := proc.Start(cmd, proc.Config{Dir: c.Dir, Name: name})
 	if err != nil {
@@ -203,6 +223,14 @@ func (c *cluster) supervise(n *node, process *proc.Process) {
 
 // signal signals the whole process group, because the command may be a script.
 func (n *node) signal(signal syscall.Signal) { _ = syscall.Kill(-n.process.PID(), signal) }
+
+// killGroup ends a process that is not supervised, with its children.
+func killGroup(process *proc.Process) {
+	if !process.Exited() {
+		_ = syscall.Kill(-process.PID(), syscall.SIGKILL) // it may just have ended
+	}
+	<-process.Done()
+}
 
 // awaitLease waits until n has got two more leases, so that it has taken at least one.
 func (c *cluster) awaitLease(n *node) {
@@ -257,5 +285,11 @@ func (c *cluster) runProcedure(what string, request *metasrvpb.StartProcedureReq
 			err = fmt.Errorf("the procedure is: %v", got.GetProcedure())
 		}
 		return err
+	})
+}
+
+func (c *cluster) drain(n *node) {
+	c.runProcedure(fmt.Sprintf("node %d is drained", n.id), &metasrvpb.StartProcedureRequest{
+		Procedure: &metasrvpb.StartProcedureRequest_DrainNode{DrainNode: &metasrvpb.DrainNode{NodeId: n.id}},
 	})
 }

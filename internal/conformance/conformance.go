@@ -4,6 +4,7 @@ package conformance
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os/exec"
 	"path/filepath"
@@ -30,6 +31,9 @@ const (
 	Durability  Rule = "durability"
 	KeepData    Rule = "keep-data"
 	Describe    Rule = "describe"
+	Store       Rule = "store"
+	Fence       Rule = "fence"
+	Purge       Rule = "purge"
 )
 
 // Violation is a broken rule.
@@ -70,6 +74,7 @@ func Scenarios() []Scenario {
 // Config configures a run.
 type Config struct {
 	// Command starts a datanode. It has the placeholders {id}, {addr}, {dir} and {metasrv}.
+	// With Shared, it also has {store}, and {dir} is optional.
 	Command []string
 	// Dir gets a folder for each scenario, with data and logs.
 	Dir string
@@ -77,16 +82,25 @@ type Config struct {
 	Timeout time.Duration
 	// Strict is true if the check includes StrictScenarios.
 	Strict bool
-	// LogMiB is how much the scenario snapshot writes, so that the datanodes compact their logs.
+	// Shared is true for SharedScenarios.
+	Shared bool
+	// LogMiB is how much a scenario writes at most, so that the datanodes compact their logs.
 	LogMiB int
 }
 
 // Validate returns an error if the command can't be found, or lacks a placeholder.
 func (c Config) Validate() error {
-	for _, name := range []string{"{id}", "{addr}", "{dir}", "{metasrv}"} {
+	storage := "{dir}"
+	if c.Shared {
+		storage = "{store}"
+	}
+	for _, name := range []string{"{id}", "{addr}", storage, "{metasrv}"} {
 		if !strings.Contains(strings.Join(c.Command, " "), name) {
-			return fmt.Errorf("the command lacks %s: it needs all of {id}, {addr}, {dir} and {metasrv}", name)
+			return fmt.Errorf("the command lacks %s: it needs all of {id}, {addr}, %s and {metasrv}", name, storage)
 		}
+	}
+	if !c.Shared && strings.Contains(strings.Join(c.Command, " "), "{store}") {
+		return errors.New("the command has {store}, which needs --shared")
 	}
 	_, err := exec.LookPath(c.Command[0])
 	return err

@@ -33,7 +33,7 @@ func TestProgramsThatAreNoDatanodes(t *testing.T) {
 
 func TestRulesAreDocumented(t *testing.T) {
 	page, err := os.ReadFile("../../docs/datanode-protocol.md")
-	for _, rule := range []Rule{API, Heartbeat, Identity, Instruction, Route, Lease, Epoch, InSync, CatchUp, Durability, KeepData, Describe} {
+	for _, rule := range []Rule{API, Heartbeat, Identity, Instruction, Route, Lease, Epoch, InSync, CatchUp, Durability, KeepData, Describe, Store, Fence, Purge} {
 		if !strings.Contains(string(page), "\n### "+string(rule)+"\n") {
 			t.Errorf("the page lacks the rule %s: %v", rule, err)
 		}

@@ -78,12 +78,16 @@ func (r *register) overwrite() write {
 func (r *register) growLog() {
 	digits := rand.New(rand.NewPCG(1, 1))
 	for range r.t.c.LogMiB * (1 << 20 / largeValueBytes) {
-		w := r.nextWrite()
-		for len(w.value) < largeValueBytes {
-			w.value = append(w.value, '0'+byte(digits.IntN(10)))
-		}
-		r.put(w)
+		r.putLarge(digits)
 	}
+}
+
+func (r *register) putLarge(digits *rand.Rand) {
+	w := r.nextWrite()
+	for len(w.value) < largeValueBytes {
+		w.value = append(w.value, '0'+byte(digits.IntN(10)))
+	}
+	r.put(w)
 }
 
 func (r *register) read(rule Rule) (value []byte) {

@@ -36,7 +36,10 @@ type relay struct {
 
 	mu    sync.Mutex
 	links map[uint64]*link
-	// storages has the storage_uuid of each data folder.
+	// shared is Config.Shared. purged has the tables of successful purges.
+	shared bool
+	purged []uint64
+	// storages has the storage_uuid of each data folder, or of each process on shared storage.
 	storages         map[string]string
 	instructionError string
 	// interceptor is the argument of the last call of intercept.
@@ -57,6 +60,7 @@ type link struct {
 	leases         int
 	leasedSequence uint64
 	leaseFree      bool
+	storeID        uint64
 	streamErr      error
 	replicas       map[uint64]*reportedReplica
 }
@@ -69,7 +73,7 @@ type reportedReplica struct {
 }
 
 func (c *cluster) startRelay(deadAddr string) {
-	c.relay = &relay{member: c.dial(c.memberConfig.GRPCAddr), fail: c.fail, deadAddr: deadAddr, links: map[uint64]*link{}, storages: map[string]string{}}
+	c.relay = &relay{member: c.dial(c.memberConfig.GRPCAddr), fail: c.fail, shared: c.Shared, deadAddr: deadAddr, links: map[uint64]*link{}, storages: map[string]string{}}
 	listener, err := net.Listen("tcp", c.memberConfig.AdvertiseGRPCAddr)
 	if err != nil {
 		c.must(err)
@@ -215,7 +219,31 @@ func (r *relay) checkRequest(l *link, request *metasrvpb.HeartbeatRequest) error
 		r.instructionError = fmt.Sprintf(". The last failed instruction, on node %d: %s", node, reply.GetError())
 	}
 	l.leaseFree = request.GetLeaseFreeWrites()
-	return l.checkReport(node, request)
+	if r.shared {
+		return cmp.Or(l.checkReport(node, request), r.checkSharedRequest(l, request))
+	}
+	return cmp.Or(l.checkReport(node, request), l.checkNoneMissing(node))
+}
+
+// checkSharedRequest is the part of checkRequest for shared storage. r.mu is held.
+func (r *relay) checkSharedRequest(l *link, request *metasrvpb.HeartbeatRequest) error {
+	if info := request.GetNode(); info != nil {
+		if l.storeID = info.GetSharedStoreId(); l.storeID == 0 {
+			return Store.broken("node %d registers without a shared_store_id", request.GetPeer().GetId())
+		}
+	}
+	for _, result := range request.GetStoreTaskResults() {
+		if result.GetError() == "" {
+			r.purged = append(r.purged, result.GetTask().GetPurgeTable().GetTableId())
+		}
+	}
+	return nil
+}
+
+func (r *relay) purgedTables() []uint64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Clone(r.purged)
 }
 
 func (l *link) checkReport(node uint64, request *metasrvpb.HeartbeatRequest) error {
@@ -232,6 +260,10 @@ func (l *link) checkReport(node uint64, request *metasrvpb.HeartbeatRequest) err
 		}
 		l.replicas[stat.GetReplicaId()] = &reportedReplica{RegionStat: stat, dropped: known.dropped}
 	}
+	return nil
+}
+
+func (l *link) checkNoneMissing(node uint64) error {
 	for id, known := range l.replicas {
 		if !known.dropped && !known.missingSince.IsZero() && time.Since(known.missingSince) > missingTimeout {
 			return KeepData.broken("node %d has stopped reporting replica %d of region %s, without a valid DropRegion", node, id, metasrv.RegionID(known.GetRegionId()))

@@ -2,7 +2,6 @@ package conformance
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -26,13 +25,7 @@ func checkCreation(c *cluster) {
 	for field, wrong := range all[0].wrongRoutes() {
 		t.mustRefuse(Route, wrong, "its route has another "+field)
 	}
-	again := c.nodes[t.created.GetRoute().GetNodeId()-1]
-	c.await(API, "CreateReplica can be repeated", func() error {
-		ctx, cancel := context.WithTimeout(c.ctx, attemptTimeout)
-		defer cancel()
-		_, err := again.CreateReplica(ctx, t.created)
-		return err
-	})
+	c.await(API, "CreateReplica can be repeated", t.tryCreateAgain)
 	t.verify(KeepData)
 	_, err := c.admin.Router().Delete(c.ctx, &metasrvpb.DeleteRequest{TableName: t.name, Purge: true})
 	c.must(err)
@@ -164,19 +157,15 @@ func checkEmptyDisk(c *cluster) {
 func checkDrain(c *cluster) {
 	t := c.createTable(frontend.KeyValueTable("t", 1, 2))
 	old := t.inSync(2)[0]
-	t.whileWriting(func() {
-		c.runProcedure(fmt.Sprintf("node %d is drained", old.id), &metasrvpb.StartProcedureRequest{
-			Procedure: &metasrvpb.StartProcedureRequest_DrainNode{DrainNode: &metasrvpb.DrainNode{NodeId: old.id}},
-		})
-	})
+	t.whileWriting(func() { c.drain(old.node) })
 	c.awaitDropped(old.node)
 	for _, n := range c.others(old.node) {
 		t.verifyOn(CatchUp, n)
 	}
 }
 
-func checkRestore(c *cluster) {
-	before, backup := c.createDefaultTable("before"), &bytes.Buffer{}
+func (c *cluster) backUp() io.Reader {
+	backup := &bytes.Buffer{}
 	stream, err := c.admin.Maintenance().Snapshot(c.ctx, &metasrvpb.SnapshotRequest{})
 	for part := (*metasrvpb.SnapshotResponse)(nil); err == nil; backup.Write(part.GetChunk()) {
 		part, err = stream.Recv()
@@ -184,14 +173,25 @@ func checkRestore(c *cluster) {
 	if !errors.Is(err, io.EOF) {
 		c.must(err)
 	}
+	return backup
+}
+
+// restore replaces the member by one that starts from backup.
+func (c *cluster) restore(backup io.Reader) {
+	c.stopMember()
+	c.memberConfig.DataDir += "-restored"
+	_, err := server.RestoreFrom(&c.memberConfig, backup, "backup")
+	c.must(err)
+	c.startMember()
+}
+
+func checkRestore(c *cluster) {
+	before := c.createDefaultTable("before")
+	backup := c.backUp()
 	before.verifyOn(Durability, before.inSync(3)[1].node)
 	before.writeSome(Instruction)
 	after := c.createDefaultTable("after")
-	c.stopMember()
-	c.memberConfig.DataDir += "-restored"
-	_, err = server.RestoreFrom(&c.memberConfig, backup, "backup")
-	c.must(err)
-	c.startMember()
+	c.restore(backup)
 	for _, n := range c.nodes {
 		c.awaitLease(n)
 	}

@@ -43,6 +43,9 @@ type Gap struct {
 
 // Gaps returns what all scenarios of the check leave unchecked.
 func (c Config) Gaps() (gaps []Gap) {
+	if c.Shared {
+		return c.sharedGaps()
+	}
 	if c.Strict {
 		gaps = append(gaps, Gap{Rule: CatchUp, Message: fmt.Sprintf("snapshots, if the datanode keeps %d MiB of log or more (--log-mib)", c.LogMiB)})
 	} else {

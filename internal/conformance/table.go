@@ -79,6 +79,14 @@ func (c *cluster) createTable(request *metasrvpb.CreateRequest) *table {
 	return t
 }
 
+// tryCreateAgain repeats the CreateReplica of the table.
+func (t *table) tryCreateAgain() error {
+	ctx, cancel := context.WithTimeout(t.c.ctx, attemptTimeout)
+	defer cancel()
+	_, err := t.c.nodes[t.created.GetRoute().GetNodeId()-1].CreateReplica(ctx, t.created)
+	return err
+}
+
 func (c *cluster) createDefaultTable(name string) *table {
 	return c.createTable(frontend.KeyValueTable(name, 1, 3))
 }
