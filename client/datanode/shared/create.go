@@ -73,13 +73,17 @@ func (n *Node[R]) CreateReplica(ctx context.Context, request *datanodepb.CreateR
 	if request.GetRoute().GetReplicaId() != config.GetLeaderReplicaId() {
 		return nil, metasrv.InvalidArgument("config", "lacks the replica of the route")
 	}
+	response := &datanodepb.CreateReplicaResponse{Incarnation: incarnation}
+	if o := n.lookup(info.Region); o != nil && uint64(o.replica) == config.GetLeaderReplicaId() && o.info.Epoch > info.Epoch {
+		return response, nil // the commit has raised the epoch
+	}
 	if err := n.create(ctx, info); err != nil {
 		return nil, fmt.Errorf("create region %s: %w", info.Region, err)
 	}
 	if err := n.own(table, config); err != nil {
 		return nil, err
 	}
-	return &datanodepb.CreateReplicaResponse{Incarnation: incarnation}, nil
+	return response, nil
 }
 
 func (n *Node[R]) create(ctx context.Context, info RegionInfo) error {
