@@ -382,15 +382,19 @@ conformance: programs ## Run metactl check datanode on examples/kv, examples/peb
 	@check() { $(BIN)/metactl check datanode --strict -- $(BIN)/$$1 -id {id} -addr {addr} -dir {dir} -metasrv {metasrv} serve | sed "s/^/$$1\t/"; }
 	check kv & kv=$$!
 	check pebble & pebble=$$!
+	$(BIN)/metactl check datanode --shared -- \
+	  $(BIN)/kv -id {id} -addr {addr} -store {store} -metasrv {metasrv} serve | sed 's/^/shared\t/' & shared=$$!
 	failed=0
 	$(BIN)/metactl check datanode --strict --log-mib 80 -- \
 	  $(BIN)/tsdb datanode --node-id {id} --listen {addr} --data-dir {dir} --metasrv {metasrv} | sed 's/^/tsdb\t/' || failed=1
 	wait $$pebble || failed=1
+	wait $$shared || failed=1
 	wait $$kv && exit $$failed
 
 .PHONY: planted-faults
-planted-faults: ## Check that each strict scenario of metactl check datanode finds a fault that is planted in examples/kv
+planted-faults: ## Check that each strict or shared scenario of metactl check datanode finds a fault that is planted in examples/kv
 	$(GO) test -count=1 -v -run PlantedFaults ./internal/conformance -strict
+	$(GO) test -count=1 -v -timeout 30m -parallel 3 -run PlantedFaults ./internal/conformance -shared
 
 # The .proto files are those that the manual names. ONLY=creation,failover selects scenarios.
 .PHONY: python

@@ -13,7 +13,10 @@ import (
 	"github.com/metasrv/metasrv/internal/suite"
 )
 
-var plantStrict = flag.Bool("strict", false, "plant the faults that only the strict scenarios find")
+var (
+	plantStrict = flag.Bool("strict", false, "plant the faults that only the strict scenarios find")
+	plantShared = flag.Bool("shared", false, "plant the faults of the scenarios for shared storage")
+)
 
 // fault is a replacement in a file of the kit, with the scenario that finds it.
 type fault struct {
@@ -24,6 +27,7 @@ type fault struct {
 const (
 	kvStore      = "../../examples/kv/store.go"
 	regionKeeper = "../region_keeper.go"
+	objectLog    = "../../internal/objectlog/"
 )
 
 var basicFaults = map[string]fault{
@@ -59,6 +63,31 @@ var strictFaults = map[string]fault{
 	},
 }
 
+var sharedFaults = map[string]fault{
+	"ignores the route's epoch": {Route, "creation", "shared/request.go", "case epoch != o.info.Epoch || ", "case "},
+	"restores nothing":          {Durability, "wipe", kvStore, "gob.NewDecoder(r).Decode(&s)", "nil"},
+	"ignores the lease":         {Lease, "outage", "shared/opening.go", "o.info.Epoch).Valid", "o.info.Epoch).Granted"},
+	"collects fences":           {Fence, "late-put", objectLog + "checkpoint.go", " && o.Size != fenceBytes", ""},
+	"collects later manifests": {
+		Fence, "late-delete", objectLog + "checkpoint.go", "(manifestFolder, o.Key); ok && position < durable", "(manifestFolder, o.Key); ok && position != durable",
+	},
+	"trusts a freed number": {Fence, "late-opener", objectLog + "open.go", " && latest == base", ""},
+	"ignores broken connections": {
+		Durability, "lost-put", "shared/s3/s3.go", "case status == http.StatusPreconditionFailed:", "case status == 0:\nreturn nil\ncase status == http.StatusPreconditionFailed:",
+	},
+	"creates missing regions": {
+		Store, "lost-region", "replicated/shared_engine.go", "if r.log, err = objectlog.Open(", "_ = e.Create(ctx, info)\nif r.log, err = objectlog.Open(",
+	},
+	"one id for all stores": {Store, "other-store", "shared/join.go", "1+mathrand.Int64N(", "1+0*mathrand.Int64N("},
+	"trusts its store":      {Store, "bad-store", "shared/join.go", "range raceCount {", "range 0 {"},
+	"deletes on a drop": {
+		KeepData, "move", "shared/instruct.go", "\tn.dropOpening(o)\n",
+		"n.dropOpening(o)\n_ = n.catalog.deleteTable(context.Background(), tableInfo(o.info.Cluster, o.info.Region.Table()))\n",
+	},
+	"no tombstone":   {Purge, "purge", "shared/task.go", "n.catalog.addTombstone(ctx, table)", "ctx.Err()"},
+	"no definitions": {Describe, "restore", "shared/catalog.go", "if stored.key == key {", "if stored.key != key {"},
+}
+
 func (f fault) writeOverlay(t *testing.T) string {
 	t.Helper()
 	overlay, err := mutation.WriteOverlay(t.TempDir(), filepath.Join("../../client/datanode", f.file), f.original, f.faulty)
@@ -76,21 +105,27 @@ func (f fault) buildKV(t *testing.T) []string {
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	return append([]string{program}, strings.Fields("-id {id} -addr {addr} -dir {dir} -metasrv {metasrv} serve")...)
+	storage := "-dir {dir}"
+	if *plantShared {
+		storage = "-store {store}"
+	}
+	return append([]string{program}, strings.Fields("-id {id} -addr {addr} -metasrv {metasrv} "+storage+" serve")...)
 }
 
 // make conformance shows that the examples pass without these faults.
 func TestPlantedFaultsBreakTheirRules(t *testing.T) {
 	suite.SlowE2E(t)
-	faults := basicFaults
-	if *plantStrict {
-		faults = strictFaults
+	faults, scenarios := basicFaults, Scenarios()
+	if *plantShared {
+		faults, scenarios = sharedFaults, SharedScenarios()
+	} else if *plantStrict {
+		faults, scenarios = strictFaults, StrictScenarios()
 	}
 	for name, f := range faults {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			cfg := Config{Command: f.buildKV(t), Dir: t.TempDir(), Timeout: time.Minute, LogMiB: DefaultLogMiB}
-			_, err := scenarioNamed(f.scenario).Run(t.Context(), cfg)
+			cfg := Config{Command: f.buildKV(t), Dir: t.TempDir(), Timeout: time.Minute, LogMiB: DefaultLogMiB, Shared: *plantShared}
+			_, err := scenarioNamed(scenarios, f.scenario).Run(t.Context(), cfg)
 			if v, ok := errors.AsType[*Violation](err); !ok || v.Rule != f.rule {
 				t.Errorf("want the rule %q", f.rule)
 			}
@@ -109,6 +144,19 @@ func TestEachStrictScenarioHasAFault(t *testing.T) {
 	for _, s := range strictScenarios {
 		if rules[s.Name] != s.rule {
 			t.Errorf("no fault breaks the rule %q in the scenario %s", s.rule, s.Name)
+		}
+	}
+}
+
+func TestEachSharedScenarioHasAFault(t *testing.T) {
+	planted := map[string]bool{}
+	for _, f := range sharedFaults {
+		f.writeOverlay(t)
+		planted[f.scenario] = true
+	}
+	for _, s := range SharedScenarios() {
+		if !planted[s.Name] {
+			t.Errorf("no fault fails the scenario %s", s.Name)
 		}
 	}
 }
