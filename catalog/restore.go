@@ -18,6 +18,9 @@ func RestoreHook(tx state.Tx) error {
 		if err := decodeRecord(key, value, table); err != nil {
 			return err
 		}
+		if table.SharedStoreId != 0 {
+			table.SchemaVersionInBackup = table.SchemaVersion
+		}
 		table.SchemaVersion = state.VersionRate.ValueAfterRestore(tx, table.SchemaVersion)
 		tx.Put(key, state.Encode(table))
 		if table.State == metasrvpb.TableState_TABLE_STATE_RETAINED {
@@ -25,6 +28,15 @@ func RestoreHook(tx state.Tx) error {
 		}
 	}
 	return nil
+}
+
+// ChangedAfterBackup reports whether stored, the newest definition in a shared store, has a name, a
+// state or a schema from after the backup. A change of table after the restore is newer still.
+func ChangedAfterBackup(v state.View, table *storagepb.TableRecord, stored *metasrvpb.Table) bool {
+	if stored.GetSchemaVersion() <= table.SchemaVersionInBackup || table.SchemaVersion != state.VersionRate.ValueAfterRestore(v, table.SchemaVersionInBackup) {
+		return false
+	}
+	return stored.State != table.State || NameOf(stored.TableName) != Name(table) || !proto.Equal(stored.Schema, table.Schema)
 }
 
 // SkipTableIDs advances the id sequence so that new tables get ids greater than last.

@@ -29,7 +29,7 @@ func wholeRecord(t *testing.T) *storagepb.TableRecord {
 		SchemaVersion: 300,
 		PartitionRule: &metasrvpb.PartitionRule{Rule: &metasrvpb.PartitionRule_Hash{Hash: &metasrvpb.HashRule{Columns: []string{"host"}, Partitions: 7}}},
 		TableInfo:     []byte("opaque"), CreatedAtMs: 1_700_000_000_000,
-		CreationToken: 1, CreationDeadlineMs: 2, Reason: "why", ReplicaSchema: schema(), ReplicaSchemaVersion: 6, SharedStoreId: 7,
+		CreationToken: 1, CreationDeadlineMs: 2, Reason: "why", ReplicaSchema: schema(), ReplicaSchemaVersion: 6, SharedStoreId: 7, SchemaVersionInBackup: 8,
 	}
 	fields := record.ProtoReflect().Descriptor().Fields()
 	for i := range fields.Len() {

@@ -89,6 +89,7 @@ func goldenScript() []goldenEntry {
 	goldenNodeIDs(g)
 	goldenRetriesAndPools(g)
 	goldenLimits(g)
+	goldenSharedStorage(g)
 	return g.entries
 }
 

@@ -216,9 +216,9 @@ func (o *overlay) Now() state.LeaderTime        { return 0 }
 func TestStorageOfTables(t *testing.T) {
 	for storage, ok := range map[metasrvpb.StorageKind]bool{
 		metasrvpb.StorageKind_STORAGE_KIND_UNSPECIFIED: true, metasrvpb.StorageKind_STORAGE_KIND_LOCAL: true,
-		metasrvpb.StorageKind_STORAGE_KIND_SHARED: false, 99: false,
+		metasrvpb.StorageKind_STORAGE_KIND_SHARED: true, 99: false,
 	} {
-		_, err := router.PlanRegions(&metasrvpb.CreateRequest{TableName: tableName("t"), Storage: storage, Partitions: []*metasrvpb.Partition{{}}})
+		_, err := router.PlanRegions(&metasrvpb.CreateRequest{TableName: tableName("t"), Storage: storage})
 		if ok != (err == nil) || !ok && !strings.Contains(err.Error(), "storage") {
 			t.Errorf("%s: %v", storage, err)
 		}

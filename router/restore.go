@@ -26,7 +26,9 @@ func minVersionForRestore(cmd *storagepb.RestoreTables) uint32 {
 	for _, table := range cmd.GetTables() {
 		hasMinInSync := table.GetMinInSyncReplicas() > 0 || table.GetMinInSyncIsExplicit() ||
 			slices.Contains(table.GetRequiredAbilities(), metasrvpb.Ability_ABILITY_MIN_IN_SYNC)
-		if len(table.GetForks()) > 0 || hasMinInSync || table.GetDefinition().GetSharedStoreId() != 0 || slices.ContainsFunc(table.GetRegions(), hasWatermark) {
+		isShared := table.GetDefinition().GetSharedStoreId() != 0 ||
+			slices.Contains(table.GetRequiredAbilities(), metasrvpb.Ability_ABILITY_SHARED_STORAGE)
+		if len(table.GetForks()) > 0 || hasMinInSync || isShared || slices.ContainsFunc(table.GetRegions(), hasWatermark) {
 			return watermark.MinVersion
 		}
 	}
@@ -198,14 +200,13 @@ func (r *tableRestore) addReportedTable() (changed bool, err error) {
 	switch {
 	case table != nil:
 		waiting.Regions = proto.CloneOf(route).Regions
+		if IsShared(route) && r.cmd.Definition.GetId() == table.Id {
+			table = r.tableFromDefinition()
+		}
 	case r.cmd.Definition == nil || r.outcome.CreatedLater || r.outcome.Discarded:
 		return false, nil
 	default:
-		table = catalog.FromTable(r.cmd.Definition)
-		if table.State == metasrvpb.TableState_TABLE_STATE_RETAINED && r.tx.ClusterVersion() >= catalog.TableIdentityMinVersion {
-			table.Retention, table.SchemaVersion = &metasrvpb.Retention{}, max(table.SchemaVersion, state.VersionRate.MinAfterRestore(r.tx))
-			catalog.SkipTableIDs(r.tx, r.id)
-		}
+		table = r.tableFromDefinition()
 		if route, err = r.routeFromDefinition(); err != nil {
 			return false, err
 		}
@@ -263,6 +264,16 @@ func (r *tableRestore) clearUnverifiedLeaders() (changed bool, err error) {
 	r.Route.RouteVersion++
 	putRoute(r.tx, r.Route)
 	return true, nil
+}
+
+// tableFromDefinition builds the record for the table definition in r.cmd.
+func (r *tableRestore) tableFromDefinition() *storagepb.TableRecord {
+	table := catalog.FromTable(r.cmd.Definition)
+	if table.State == metasrvpb.TableState_TABLE_STATE_RETAINED && r.tx.ClusterVersion() >= catalog.TableIdentityMinVersion {
+		table.Retention, table.SchemaVersion = &metasrvpb.Retention{}, max(table.SchemaVersion, state.VersionRate.MinAfterRestore(r.tx))
+		catalog.SkipTableIDs(r.tx, r.id)
+	}
+	return table
 }
 
 // routeFromDefinition builds the route for the table definition in r.cmd, whose regions must be in

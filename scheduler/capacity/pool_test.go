@@ -23,6 +23,7 @@ type tableLayout struct {
 	regions   int
 	rules     []placement.Rule
 	abilities metasrvpb.AbilitySet
+	store     metasrv.StoreID
 	// reads is the load of all leaders. writes and bytes are the sums for one group.
 	reads, writes, bytes float64
 }
@@ -62,6 +63,15 @@ func (l *layout) tier(name string, count int, writes, bytes float64) []int {
 	return group
 }
 
+// store adds datanodes of a shared store, with a table in it.
+func (l *layout) store(id metasrv.StoreID, count int, writes float64) {
+	group, abilities := l.add(count), metasrvpb.AbilitiesOf(metasrvpb.Ability_ABILITY_SHARED_STORAGE)
+	for _, i := range group {
+		l.nodes[i].sharedStore, l.nodes[i].abilities = id, abilities
+	}
+	l.table(tableLayout{store: id, abilities: abilities, writes: writes}, group)
+}
+
 func (l *layout) cluster() Cluster {
 	c := Cluster{Nodes: slices.Clone(l.nodes), overloadedFor: lastingOverload}
 	s, replicas := newSurveyor(noon, c.Nodes, nil), make([][]replica, len(l.nodes))
@@ -70,7 +80,7 @@ func (l *layout) cluster() Cluster {
 		for _, rule := range t.rules {
 			rules, s.rules = append(rules, len(s.rules)), append(s.rules, rule)
 		}
-		class, parts := s.classOf(rules, t.abilities, 0, len(t.groups)), float64(t.regions)
+		class, parts := s.classOf(rules, t.abilities, t.store, len(t.groups)), float64(t.regions)
 		for k, group := range t.groups {
 			for i := range t.regions {
 				r := replica{region: metasrv.NewRegionID(metasrv.TableID(id), uint32(i)), class: class, writes: t.writes / parts, bytes: t.bytes / parts}
@@ -162,6 +172,14 @@ func TestAdviceWithinPools(t *testing.T) {
 			l.nodes[0].abilities = metasrvpb.AbilitiesOf(metasrvpb.Ability_ABILITY_TTL)
 			l.table(tableLayout{abilities: l.nodes[0].abilities, writes: 900}, able)
 		}, "needs 1 more with the ability ttl"},
+		"a busy store beside an idle one": {func(l *layout) {
+			l.store(7, 4, 3600)
+			l.store(8, 8, 0)
+		}, "needs 1 more with shared store 7"},
+		"busy local tables beside an idle store": {func(l *layout) {
+			l.table(tableLayout{writes: 3600}, l.add(4))
+			l.store(7, 8, 0)
+		}, "needs 1 more with local storage"},
 		"overlapping pools": {func(l *layout) {
 			both := l.add(4, "x=1", "y=1")
 			l.table(tableLayout{rules: requires("x=1"), writes: 2400}, append(l.add(1, "x=1"), both...))

@@ -88,7 +88,7 @@ func (s *sharedScan) inspectKnownTable(id metasrv.TableID) (*tableInspection, er
 	if err != nil {
 		return nil, err
 	}
-	store := metasrv.StoreID(table.SharedStoreId)
+	store, regions := metasrv.StoreID(table.SharedStoreId), len(route.Regions)
 	listing, waiting := s.listings[store], slices.DeleteFunc(route.Regions, func(r *storagepb.RegionRecord) bool { return !router.AwaitsRestore(r) })
 	f := &tableInspection{id: id, name: table.Name, state: stateWaiting, waitingRegions: len(waiting)}
 	s.needed[store] = true
@@ -98,11 +98,11 @@ func (s *sharedScan) inspectKnownTable(id metasrv.TableID) (*tableInspection, er
 		f.waitsFor = s.describeWait(store)
 	case listed && definition == nil:
 		f.state, f.change = stateDropped, f.newChange(storagepb.RestoreAction_RESTORE_ACTION_SET_ASIDE)
-	case creating && (listing.noDefinitions || wasCommitted(definition)):
+	case creating && listing.noDefinitions:
 		f.waitsFor, f.change = "its adoption", f.newChange(storagepb.RestoreAction_RESTORE_ACTION_PUBLISH)
-	case creating:
-		// Setting it aside deletes nothing, in case this store is only an old copy.
-		f.waitsFor, f.change = "the end of its creation", f.newChange(storagepb.RestoreAction_RESTORE_ACTION_SET_ASIDE)
+	case creating, len(waiting) == regions && s.isNewer(definition, table):
+		// This deletes nothing. The next round adopts the table again, if the store has it as committed.
+		f.waitsFor, f.change, f.awaitsSchema = "its newest definition", f.newChange(storagepb.RestoreAction_RESTORE_ACTION_SET_ASIDE), true
 	default:
 		f.waitsFor = fmt.Sprintf("a datanode of shared store %d that takes regions", store)
 		f.change = s.assignOwners(f, route, waiting)
@@ -114,6 +114,15 @@ func (s *sharedScan) inspectKnownTable(id metasrv.TableID) (*tableInspection, er
 // before it opens a region.
 func wasCommitted(definition *metasrvpb.Table) bool {
 	return catalog.IsMaintained(definition.GetState())
+}
+
+// isNewer reports whether a store has a usable definition of table from after the backup.
+func (s *sharedScan) isNewer(definition *metasrvpb.Table, table *storagepb.TableRecord) bool {
+	if !wasCommitted(definition) || !catalog.ChangedAfterBackup(s.view, table, definition) {
+		return false
+	}
+	_, why := checkDefinition(table.Id, definition)
+	return why == "" && definition.SharedStoreId == table.SharedStoreId
 }
 
 func (s *sharedScan) describeWait(store metasrv.StoreID) string {
@@ -199,7 +208,9 @@ func (s *sharedScan) inspectUnknownTable(store metasrv.StoreID, id metasrv.Table
 	f := &tableInspection{id: id, name: definition.GetTableName(), state: stateWaiting, waitsFor: "its adoption", missingFromState: true}
 	f.change = f.newChange(storagepb.RestoreAction_RESTORE_ACTION_ADOPT)
 	if outcome.DroppedTable != nil {
-		f.name = outcome.DroppedTable.Name
+		if f.name = outcome.DroppedTable.Name; s.isNewer(definition, outcome.DroppedTable) {
+			f.name, f.change.Definition = definition.TableName, definition
+		}
 		return f, nil
 	}
 	count, why := checkDefinition(uint64(id), definition)

@@ -3,6 +3,7 @@ package regionsim
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -424,6 +425,55 @@ func TestRestoreBringsSharedTablesBack(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRestoreKeepsTheNamesOfSharedTables(t *testing.T) {
+	runScenario(t, 0, defaults, func(t *testing.T, c *scenario) {
+		n := c.joinShared(1)[0]
+		ids := map[string]uint64{}
+		for _, name := range []string{"a", "b", "retained", "undropped", "unstored"} {
+			ids[name] = uint64(c.sharedTable(name, 2)[0].id.Table())
+		}
+		drop := func(name string) {
+			must(c.operator.Router().Delete(c.ctx, &metasrvpb.DeleteRequest{TableName: clienttest.TableName(name)}))(c)
+		}
+		c.configure(setDropRetention(time.Hour))
+		drop("undropped")
+		backup := c.backUp()
+		for _, names := range [][2]string{{"a", "x"}, {"b", "a"}, {"x", "b"}} {
+			must(c.rename(names[0], names[1]))(c)
+		}
+		drop("retained")
+		c.undrop(ids["undropped"])
+		time.Sleep(lease)
+		restore := func(want map[string]uint64) {
+			t.Helper()
+			c.restoreFrom(backup)
+			time.Sleep(waitLimit)
+			c.confirm(false)
+			got := map[string]uint64{}
+			for _, table := range must(c.operator.Catalog().ListTables(c.ctx, &metasrvpb.ListTablesRequest{}))(c).Tables {
+				if table.State == metasrvpb.TableState_TABLE_STATE_PUBLIC {
+					got[table.TableName.TableName] = table.Id
+				}
+			}
+			if !maps.Equal(got, want) {
+				t.Fatalf("the tables are %v, want %v: %s", got, want, c.restoreReport())
+			}
+		}
+		restore(map[string]uint64{"a": ids["b"], "b": ids["a"], "undropped": ids["undropped"], "unstored": ids["unstored"]})
+
+		n.kill() // so the backup is newer than the store
+		must(c.rename("unstored", "renamed"))(c)
+		backup = c.backUp()
+		c.restoreFrom(backup)
+		n.start()
+		restore(map[string]uint64{"a": ids["b"], "b": ids["a"], "undropped": ids["undropped"], "renamed": ids["unstored"]})
+		if !c.undrop(ids["retained"]) {
+			t.Error("the retained table is gone")
+		}
+		c.awaitSharedWrites()
+	})
 }
 
 func TestNothingIsPurgedInQuarantine(t *testing.T) {

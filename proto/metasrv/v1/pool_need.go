@@ -35,8 +35,12 @@ func (x *PoolNeed) Phrase() string {
 	for _, name := range slices.Sorted(maps.Keys(x.GetLabels())) {
 		required = append(required, name+"="+x.GetLabels()[name])
 	}
-	if len(x.GetAbilities()) > 0 {
-		required = append(required, AbilitiesOf(x.GetAbilities()...).Phrase())
+	abilities := AbilitiesOf(x.GetAbilities()...)
+	if x.GetSharedStoreId() != 0 {
+		abilities &^= AbilitiesOf(Ability_ABILITY_SHARED_STORAGE) // the store implies it
+	}
+	if abilities != 0 {
+		required = append(required, abilities.Phrase())
 	}
 	if x.GetSharedStoreId() != 0 {
 		required = append(required, fmt.Sprint("shared store ", x.GetSharedStoreId()))

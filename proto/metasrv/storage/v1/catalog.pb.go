@@ -164,8 +164,10 @@ type TableRecord struct {
 	ReplicaSchema *v1.TableSchema `protobuf:"bytes,21,opt,name=replica_schema,json=replicaSchema,proto3" json:"replica_schema,omitempty"`
 	// The store with the table's data, or 0. Since version 5.
 	SharedStoreId uint64 `protobuf:"varint,22,opt,name=shared_store_id,json=sharedStoreId,proto3" json:"shared_store_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// For a table in a shared store: schema_version before the last restore raised it.
+	SchemaVersionInBackup uint64 `protobuf:"varint,23,opt,name=schema_version_in_backup,json=schemaVersionInBackup,proto3" json:"schema_version_in_backup,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *TableRecord) Reset() {
@@ -306,6 +308,13 @@ func (x *TableRecord) GetReplicaSchema() *v1.TableSchema {
 func (x *TableRecord) GetSharedStoreId() uint64 {
 	if x != nil {
 		return x.SharedStoreId
+	}
+	return 0
+}
+
+func (x *TableRecord) GetSchemaVersionInBackup() uint64 {
+	if x != nil {
+		return x.SchemaVersionInBackup
 	}
 	return 0
 }
@@ -747,7 +756,7 @@ const file_metasrv_storage_v1_catalog_proto_rawDesc = "" +
 	"\fcatalog_name\x18\x01 \x01(\tR\vcatalogName\x12\x1f\n" +
 	"\vschema_name\x18\x02 \x01(\tR\n" +
 	"schemaName\x12\"\n" +
-	"\rcreated_at_ms\x18\x03 \x01(\x03R\vcreatedAtMs\"\xcb\x05\n" +
+	"\rcreated_at_ms\x18\x03 \x01(\x03R\vcreatedAtMs\"\x84\x06\n" +
 	"\vTableRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12)\n" +
 	"\x04name\x18\x02 \x01(\v2\x15.metasrv.v1.TableNameR\x04name\x12,\n" +
@@ -766,7 +775,8 @@ const file_metasrv_storage_v1_catalog_proto_rawDesc = "" +
 	"\x15retention_deadline_ms\x18\x1f \x01(\x04R\x13retentionDeadlineMs\x124\n" +
 	"\x16replica_schema_version\x18\x14 \x01(\x04R\x14replicaSchemaVersion\x12>\n" +
 	"\x0ereplica_schema\x18\x15 \x01(\v2\x17.metasrv.v1.TableSchemaR\rreplicaSchema\x12&\n" +
-	"\x0fshared_store_id\x18\x16 \x01(\x04R\rsharedStoreId\"i\n" +
+	"\x0fshared_store_id\x18\x16 \x01(\x04R\rsharedStoreId\x127\n" +
+	"\x18schema_version_in_backup\x18\x17 \x01(\x04R\x15schemaVersionInBackup\"i\n" +
 	"\rCreateCatalog\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\"\n" +
 	"\rif_not_exists\x18\x02 \x01(\bR\vifNotExists\x12 \n" +

@@ -1,0 +1,40 @@
+package raftfsm
+
+import (
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// goldenSharedStorage has the life of a table in a shared store, of version 5.
+func goldenSharedStorage(g *goldenLog) {
+	const store, table, incarnation = 77, 1<<23 + 1, 40
+	register := func(node uint64) *storagepb.Command {
+		return cmd(storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE, &storagepb.RegisterNode{
+			Peer: &metasrvpb.Peer{Id: node, Addr: "10.0.0.91:4001"},
+			Info: &metasrvpb.NodeInfo{
+				KeepsLeases: true, StorageUuid: "s", SharedStoreId: store, Abilities: []metasrvpb.Ability{metasrvpb.Ability_ABILITY_SHARED_STORAGE},
+			},
+		})
+	}
+	reassign := func(node, incarnation uint64) *storagepb.Command {
+		return changes(&storagepb.RegionChange{
+			RegionId: table << 32, LeaderEpoch: 2, ConfVersion: 2,
+			Change: &storagepb.RegionChange_Reassign{Reassign: &storagepb.AddReplica{NodeId: node, Incarnation: incarnation}},
+		})
+	}
+	purged := cmd(storagepb.CommandKind_COMMAND_KIND_CONFIRM_DROPPED, &storagepb.ConfirmDropped{PurgedTableIds: []uint64{table}})
+	g.add(
+		register(191), register(192),
+		cmd(storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, &storagepb.CreateTable{
+			Name: goldenName("shared"), SharedStoreId: store, CreationToken: 91, CreationTimeoutMs: 60_000, WallTimeMs: 4,
+			Regions: []*storagepb.PlannedRegion{{Replicas: []*storagepb.PlannedReplica{{NodeId: 191, Incarnation: incarnation}}}},
+		}),
+		cmd(storagepb.CommandKind_COMMAND_KIND_COMMIT_TABLE, &storagepb.CommitTable{TableId: table, CreationToken: 91}),
+		reassign(81, 37), // refused: the node has local storage
+		reassign(192, incarnation+1),
+		register(192),
+		purged, // no effect: the table is in use
+		cmd(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: goldenName("shared")}),
+		purged,
+	)
+}
