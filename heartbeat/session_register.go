@@ -24,7 +24,8 @@ func (s *Session) register(ctx context.Context, arrived time.Time, req *metasrvp
 	}
 	view, reported := s.cfg.Viewer.View(), cmd.Info
 	if reported.GetSharedStoreId() != 0 && view.ClusterVersion() < SharedStorageMinVersion {
-		return metasrv.ErrNotReady.With("datanodes with a shared store need cluster version %d, but the cluster has version %d. Upgrade all members",
+		return metasrv.ErrNotReady.With("datanodes with a shared store need cluster version %d, but the cluster has version %d. "+
+			"A new cluster reaches it by itself. In an older one, upgrade all members",
 			SharedStorageMinVersion, view.ClusterVersion())
 	}
 	cmd.Info = infoForVersion(reported, view.ClusterVersion())

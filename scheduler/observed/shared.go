@@ -1,6 +1,7 @@
 package observed
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/metasrv/metasrv"
@@ -11,20 +12,29 @@ import (
 	"github.com/metasrv/metasrv/router"
 )
 
-// StoreNodes returns the datanodes that reach store and are not stopping, sorted by id. The caller
-// must not modify the result. Tracker must be set.
+// StoreNodes returns the datanodes that reach store and are not stopping, sorted by id. Nodes that
+// keep crashing count only if there are no others. The caller must not modify the result. Tracker
+// must be set.
 func (c *Cluster) StoreNodes(store metasrv.StoreID) []heartbeat.NodeStatus {
-	if c.storeNodes == nil {
-		c.storeNodes = map[metasrv.StoreID][]heartbeat.NodeStatus{}
-		statuses, _ := c.Nodes() // without them, no node is known to work
-		for _, s := range statuses {
-			own := metasrv.StoreID(s.Record.GetInfo().GetSharedStoreId())
-			if own != 0 && s.State == metasrvpb.NodeState_NODE_STATE_LIVE && s.Connected && s.StoppingSince.IsZero() &&
-				!c.Tracker.HasFailed(s.ID, c.Now) && !c.verdict.WorstSymptom(nodehealth.Party{Node: s.ID}).BlocksRequests() {
-				c.storeNodes[own] = append(c.storeNodes[own], s)
-			}
+	if c.storeNodes != nil {
+		return c.storeNodes[store]
+	}
+	working := map[metasrv.StoreID][]heartbeat.NodeStatus{}
+	c.storeNodes = map[metasrv.StoreID][]heartbeat.NodeStatus{}
+	statuses, _ := c.Nodes() // without them, no node is known to work
+	for _, s := range statuses {
+		own := metasrv.StoreID(s.Record.GetInfo().GetSharedStoreId())
+		if own == 0 || s.State != metasrvpb.NodeState_NODE_STATE_LIVE || !s.Connected || !s.StoppingSince.IsZero() || c.Tracker.HasFailed(s.ID, c.Now) {
+			continue
+		}
+		switch symptom := c.verdict.WorstSymptom(nodehealth.Party{Node: s.ID}); {
+		case !symptom.BlocksRequests():
+			working[own] = append(working[own], s)
+		case symptom.Cause == nodehealth.CrashLoop:
+			c.storeNodes[own] = append(c.storeNodes[own], s)
 		}
 	}
+	maps.Copy(c.storeNodes, working)
 	return c.storeNodes[store]
 }
 

@@ -140,6 +140,25 @@ func TestRestartedOwnerGetsItsRegionsInANewEpoch(t *testing.T) {
 	})
 }
 
+func TestSharedRegionsReturnToNodesThatKeepCrashing(t *testing.T) {
+	runScenario(t, 0, defaults, func(t *testing.T, c *scenario) {
+		nodes := c.joinShared(2)
+		regions := c.sharedTable("t", 2)
+		for range 6 {
+			gap := c.longestGapDuring(regions, func() {
+				for _, n := range nodes {
+					n.kill()
+					n.start()
+				}
+			})
+			if gap > lease+time.Second {
+				t.Fatalf("the regions were not written for %s", gap)
+			}
+		}
+		c.awaitStatus("keeps crashing")
+	})
+}
+
 func TestLateCallsOfAFormerOwnerChangeNothing(t *testing.T) {
 	for _, op := range []storetest.Op{storetest.Create, storetest.Delete} {
 		t.Run(string(op), func(t *testing.T) {
