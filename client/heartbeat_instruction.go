@@ -5,7 +5,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -281,7 +280,7 @@ func (w *instructionWorker) reply(region, replica uint64, err error) (isNew bool
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.ledger.replies = append(t.ledger.replies, &metasrvpb.InstructionReply{
-		RegionId: region, ReplicaId: replica, Error: strings.ToValidUTF8(err.Error(), "?"),
+		RegionId: region, ReplicaId: replica, Error: heartbeatErrorText(err),
 	})
 	return isNew
 }

@@ -43,6 +43,11 @@ func (w *instructionWorker) replyToOpenShared(open *metasrvpb.OpenSharedRegions,
 	}
 }
 
+// heartbeatErrorText returns a text that can't make a heartbeat too large, or impossible to encode.
+func heartbeatErrorText(err error) string {
+	return strings.ToValidUTF8(fmt.Sprintf("%.1000s", err), "?")
+}
+
 // runningStoreTasks tracks the calls of HeartbeatConfig.OnStoreTask.
 type runningStoreTasks struct {
 	mu sync.Mutex
@@ -97,7 +102,7 @@ func (t *HeartbeatTask) runStoreTask(ctx context.Context, task *metasrvpb.StoreT
 		if ctx.Err() == nil {
 			t.logger.Warn("a task on the shared store has failed", "task", task, "error", err)
 		}
-		return &metasrvpb.StoreTaskResult{Task: task, Error: "failed: " + strings.ToValidUTF8(fmt.Sprintf("%.1000s", err), "?")}
+		return &metasrvpb.StoreTaskResult{Task: task, Error: "failed: " + heartbeatErrorText(err)}
 	}
 	return &metasrvpb.StoreTaskResult{Task: task, Tables: result.GetTables(), NoDefinitions: result.GetNoDefinitions()}
 }

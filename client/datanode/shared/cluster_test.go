@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
@@ -186,6 +189,24 @@ func TestDroppedTableIsPurged(t *testing.T) {
 		c.await("only a tombstone is left", func() bool {
 			keys := store.Keys(fmt.Sprint(r.Cluster))
 			return len(keys) == 1 && strings.HasSuffix(keys[0], "/tombstone")
+		})
+	})
+}
+
+// A restore must not bring a dropped table back as a live one.
+func TestRetainedDropReachesTheStore(t *testing.T) {
+	store := &storetest.Memory{}
+	runCluster(t, shared.Config{Store: store}, func(t *testing.T, c *cluster) {
+		c.createTable(3)
+		_, r := c.write("t", "key")
+		_, err := c.client.Router().Delete(t.Context(), &metasrvpb.DeleteRequest{TableName: r.Table.GetTableName()})
+		must(t, err)
+		c.await("the newest definition is retained", func() bool {
+			keys, table := store.Keys(fmt.Sprint(r.Cluster, "/catalog/")), &metasrvpb.Table{}
+			data, err := store.Get(t.Context(), keys[len(keys)-1])
+			must(t, err)
+			must(t, proto.Unmarshal(data[:len(data)-crc32.Size], table))
+			return table.GetState() == metasrvpb.TableState_TABLE_STATE_RETAINED
 		})
 	})
 }

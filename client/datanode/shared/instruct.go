@@ -19,7 +19,7 @@ func (n *Node[R]) instruct(_ context.Context, instruction *metasrvpb.Instruction
 		failed := client.ReplicaErrors{}
 		for _, config := range i.OpenSharedRegions.GetConfigs() {
 			if err := n.own(i.OpenSharedRegions.GetTable(), config); err != nil {
-				failed[metasrv.ReplicaID(config.GetLeaderReplicaId())] = fmt.Errorf("%.300s", err)
+				failed[metasrv.ReplicaID(config.GetLeaderReplicaId())] = err
 			}
 		}
 		if len(failed) > 0 {
@@ -140,7 +140,7 @@ func (n *Node[R]) demote(i *metasrvpb.DemoteRegion) error {
 	}
 	o.mu.Unlock()
 	if o.end(errDemoted); !errors.Is(context.Cause(o.ctx), errDemoted) {
-		return fmt.Errorf("%.300s", context.Cause(o.ctx))
+		return context.Cause(o.ctx)
 	}
 	return nil
 }

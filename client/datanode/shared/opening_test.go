@@ -14,6 +14,12 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
+// barrier returns a channel that lift closes. The end of the test closes it too.
+func barrier(t *testing.T) (lifted <-chan struct{}, lift func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	return ctx.Done(), cancel
+}
+
 func TestRegionOpensOnceAndUnderALease(t *testing.T) {
 	runScript(t, func(t *testing.T, s *script) {
 		s.setLeases(false)
@@ -83,7 +89,9 @@ func TestDemotionWaitsForRequestsAndClose(t *testing.T) {
 	runScript(t, func(t *testing.T, s *script) {
 		s.open(config(0, 1))
 		stored := s.store.Keys("")
-		requestEnds, closeEnds, written := make(chan struct{}), make(chan struct{}), make(chan error)
+		requestEnds, endRequest := barrier(t)
+		closeEnds, endClose := barrier(t)
+		written := make(chan error, 1)
 		s.on("close 0@1", func(context.Context) error { <-closeEnds; return nil })
 		go func() {
 			written <- s.write(config(0, 1), func(ctx context.Context, _ *region) { <-ctx.Done(); <-requestEnds })
@@ -93,14 +101,14 @@ func TestDemotionWaitsForRequestsAndClose(t *testing.T) {
 			t.Error("a demoted region doesn't refuse the route")
 		}
 		s.expect(t, "open 0@1")
-		close(requestEnds)
+		endRequest()
 		if err := <-written; !errors.Is(err, metasrv.ErrOutcomeUnknown) {
 			t.Errorf("the write returned %v", err)
 		}
 		settle()
 		s.expect(t, "close 0@1")
 		s.expectReport("0@1 open")
-		close(closeEnds)
+		endClose()
 		settle()
 		expectText(t, s.promote(config(0, 1)), "moves to another datanode")
 		s.expectReport("0@1 demoted")
@@ -114,8 +122,7 @@ func TestDemotionWaitsForRequestsAndClose(t *testing.T) {
 
 func TestHangingEngineDoesNotKeepItsRegion(t *testing.T) {
 	runScript(t, func(t *testing.T, s *script) {
-		released := make(chan struct{})
-		defer close(released)
+		released := t.Context().Done()
 		s.on("close 0@1", func(context.Context) error { <-released; return nil })
 		s.open(config(0, 1))
 		s.demote(config(0, 1))
@@ -130,7 +137,7 @@ func TestHangingEngineDoesNotKeepItsRegion(t *testing.T) {
 
 func TestOpensAreBoundedAndNeedACurrentLease(t *testing.T) {
 	runScript(t, func(t *testing.T, s *script) {
-		released := make(chan struct{})
+		released, release := barrier(t)
 		var configs []*metasrvpb.RegionConfig
 		for number := range uint64(100) {
 			configs = append(configs, config(number, 1))
@@ -138,7 +145,7 @@ func TestOpensAreBoundedAndNeedACurrentLease(t *testing.T) {
 		}
 		s.open(configs...)
 		s.setLeases(false)
-		close(released)
+		release()
 		settle()
 		first := len(s.takeCalls())
 		s.setLeases(true)
