@@ -199,7 +199,9 @@ func TestRetainedDropReachesTheStore(t *testing.T) {
 	runCluster(t, shared.Config{Store: store}, func(t *testing.T, c *cluster) {
 		c.createTable(3)
 		_, r := c.write("t", "key")
-		_, err := c.client.Router().Delete(t.Context(), &metasrvpb.DeleteRequest{TableName: r.Table.GetTableName()})
+		_, err := c.client.Cluster().Configure(t.Context(), &metasrvpb.ConfigureRequest{Change: &metasrvpb.ConfigureRequest_DropRetentionMs{DropRetentionMs: 3_600_000}})
+		must(t, err)
+		_, err = c.client.Router().Delete(t.Context(), &metasrvpb.DeleteRequest{TableName: r.Table.GetTableName()})
 		must(t, err)
 		c.await("the newest definition is retained", func() bool {
 			keys, table := store.Keys(fmt.Sprint(r.Cluster, "/catalog/")), &metasrvpb.Table{}

@@ -19,8 +19,8 @@ var (
 //
 // A call that fails or times out may still take effect, at any later time.
 type Store interface {
-	// Create durably stores an object, unless its key exists. Of concurrent calls for a key, at most
-	// one succeeds.
+	// Create durably stores an object, unless its key exists. Of concurrent calls for a key, at
+	// most one succeeds.
 	Create(ctx context.Context, key string, data []byte) error
 	// Get returns the content of an object.
 	Get(ctx context.Context, key string) ([]byte, error)
