@@ -18,6 +18,8 @@ import (
 const (
 	// markerKey is the object with the id of the store, as a decimal number.
 	markerKey = "store-id"
+	// locationKey is the object with the location at which the store was first used.
+	locationKey = "store-location"
 	// probePrefix begins the keys of the objects that test the store.
 	probePrefix = "probes/"
 	// A starting node runs raceCount races, each of racerCount creations.
@@ -30,6 +32,10 @@ const (
 // fence an earlier owner of a region.
 var ErrUnsafeStore = errors.New("the conditional writes of the shared store don't work")
 
+// ErrCopiedStore means that a store was copied or moved from another location. Datanodes on the
+// copy and on the original would each acknowledge writes that the other lacks.
+var ErrCopiedStore = errors.New("the shared store is a copy")
+
 // joinStore tests the conditional writes of a store, and returns its id. With wait, it retries
 // until ctx is done.
 func joinStore(ctx context.Context, store Store, wait bool, logger *slog.Logger) (uint64, error) {
@@ -41,7 +47,7 @@ func joinStore(ctx context.Context, store Store, wait bool, logger *slog.Logger)
 		}
 		cancel()
 		switch {
-		case err == nil || errors.Is(err, ErrUnsafeStore):
+		case err == nil || errors.Is(err, ErrUnsafeStore) || errors.Is(err, ErrCopiedStore):
 			return id, err
 		case attempt >= joinAttempts && !wait:
 			return 0, fmt.Errorf("test the shared store: %w", err)
@@ -60,6 +66,9 @@ func joinOnce(ctx context.Context, store Store) (uint64, error) {
 			return 0, err
 		}
 	}
+	if err := checkLocation(ctx, store); err != nil {
+		return 0, err
+	}
 	id, err := readStoreID(ctx, store)
 	if !errors.Is(err, ErrNotFound) {
 		return id, err
@@ -69,6 +78,24 @@ func joinOnce(ctx context.Context, store Store) (uint64, error) {
 		return 0, err
 	}
 	return readStoreID(ctx, store)
+}
+
+// checkLocation returns ErrCopiedStore if a Locator is not where it was first used.
+func checkLocation(ctx context.Context, store Store) error {
+	locator, ok := store.(Locator)
+	if !ok {
+		return nil
+	}
+	here := locator.Location()
+	if err := store.Create(ctx, locationKey, []byte(here+"\n")); !errors.Is(err, ErrExists) {
+		return err
+	}
+	data, err := store.Get(ctx, locationKey)
+	if first := strings.TrimSpace(string(data)); err == nil && first != strings.TrimSpace(here) {
+		return fmt.Errorf("%w of %.200q. Use that store. If no datanode of this cluster has used it since the copy began, or ever will, "+
+			"delete %s/%s instead", ErrCopiedStore, first, here, locationKey)
+	}
+	return err
 }
 
 func readStoreID(ctx context.Context, store Store) (uint64, error) {

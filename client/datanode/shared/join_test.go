@@ -3,7 +3,10 @@ package shared_test
 import (
 	"context"
 	"errors"
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -35,6 +38,26 @@ func TestNodesOfAStoreAgreeOnItsID(t *testing.T) {
 	other, err := join(t, shared.Config{Store: &storetest.Memory{}})
 	if must(t, err); ids[0] == 0 || ids[0] == other || len(slices.Compact(ids)) != 1 || !slices.Equal(store.Keys(""), []string{"store-id"}) {
 		t.Errorf("the ids are %v and %d, and the keys %q", ids, other, store.Keys(""))
+	}
+}
+
+func TestCopyOfAStoreIsRefusedUntilItIsConfirmed(t *testing.T) {
+	original, copied, link := t.TempDir(), t.TempDir(), filepath.Join(t.TempDir(), "link")
+	joinFolder := func(dir string) (uint64, error) {
+		store, err := shared.OpenFolder(dir)
+		must(t, err)
+		return join(t, shared.Config{Store: store})
+	}
+	id, err := joinFolder(original)
+	must(t, errors.Join(err, os.CopyFS(copied, os.DirFS(original)), os.Symlink(original, link)))
+	if _, err := joinFolder(copied); !errors.Is(err, shared.ErrCopiedStore) || !strings.Contains(err.Error(), "/store-location") {
+		t.Errorf("the copy: %v", err)
+	}
+	must(t, os.Remove(filepath.Join(copied, "store-location")))
+	for _, dir := range []string{copied, original, link} {
+		if got, err := joinFolder(dir); got != id {
+			t.Errorf("%s has the id %d (%v), want %d", dir, got, err, id)
+		}
 	}
 }
 

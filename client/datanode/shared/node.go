@@ -58,7 +58,7 @@ func Run[R any](ctx context.Context, cfg Config, engine Engine[R]) error {
 }
 
 // NewNode tests the store, and returns a Node that the caller must close. It returns
-// ErrUnsafeStore if the conditional writes of the store don't work. ctx limits only the start.
+// ErrUnsafeStore or ErrCopiedStore for a store that it refuses. ctx limits only the start.
 //
 // With Startup.AutoID, NewNode waits for an id from metasrv. If Startup is Unattended, it also
 // waits for an unreachable store.

@@ -31,6 +31,12 @@ type Store interface {
 	Delete(ctx context.Context, keys []string) error
 }
 
+// Locator is a Store that knows its location, so that a Node can tell it from a copy.
+type Locator interface {
+	// Location must be the same on all datanodes of the store.
+	Location() string
+}
+
 // Object is an entry of Store.List.
 type Object struct {
 	Key string

@@ -50,6 +50,12 @@ func OpenFolder(dir string) (Store, error) {
 	return s, nil
 }
 
+// Location resolves symbolic links, so that all paths to the folder give the same result.
+func (s *folderStore) Location() string {
+	resolved, _ := filepath.EvalSymlinks(s.root)
+	return cmp.Or(resolved, s.root)
+}
+
 // removeOldTempFiles ignores errors, because another process may remove the same files.
 func (s *folderStore) removeOldTempFiles() {
 	entries, _ := os.ReadDir(filepath.Join(s.root, tempFolder))

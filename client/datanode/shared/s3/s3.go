@@ -47,6 +47,9 @@ func Open(location string) (shared.Store, error) {
 
 type store struct{ *bucket.Bucket }
 
+// Location lacks the endpoint, because datanodes may reach one server by different names.
+func (s store) Location() string { return s.String() }
+
 func (s store) Create(ctx context.Context, key string, data []byte) error {
 	if err := s.CheckConfig(ctx); err != nil {
 		return err
