@@ -208,7 +208,11 @@ func (c *cluster) arriveLate(n *sharedNode, op storetest.Op) bool {
 		}
 	})
 	n.cutOff(true)
-	defer n.cutOff(false)
+	defer func() {
+		n.gate.Release()
+		c.pause(writePause) // the node gets its responses before it hears of the failover
+		n.cutOff(false)
+	}()
 	return await(2*time.Minute, func() (collected bool) {
 		c.locked(func() {
 			collected = len(epochs) > 0

@@ -46,6 +46,8 @@ type sharedRegion struct {
 	// epoch is that of the latest opening, and replayed has the writes that it found.
 	epoch    uint64
 	replayed map[uint64]bool
+	// openedIn has the epochs in which a process has tried to open the region.
+	openedIn []uint64
 	// collectedIn is the highest epoch with a garbage collection.
 	collectedIn uint64
 	// last is when a client last got a response. longestGap is the longest time between two.
@@ -197,6 +199,10 @@ func (c *cluster) checkOpening(n *sharedNode, info shared.RegionInfo, writes []b
 		return
 	}
 	c.event("node %d opens region %s in epoch %d: %v", n.id, g.id, info.Epoch, err)
+	if slices.Contains(g.openedIn, info.Epoch) {
+		c.problem("region %s: node %d opens epoch %d, which was opened before", g.id, n.id, info.Epoch)
+	}
+	g.openedIn = append(g.openedIn, info.Epoch)
 	if errors.Is(err, objectlog.ErrDamaged) || errors.Is(err, objectlog.ErrNoCheckpoint) {
 		c.problem("region %s: node %d misses objects: %v", g.id, n.id, err)
 	}
