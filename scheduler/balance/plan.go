@@ -80,6 +80,7 @@ func (p *plan) decide() (decisions []Decision, deferred bool) {
 	p.diagnoseOverloads()
 	p.balanceLeaderCounts()
 	if !p.cluster.IgnoreLoad && !p.deferred {
+		p.balanceOwnerCounts()
 		p.balanceDisks()
 	}
 	return p.decisions, p.deferred

@@ -53,6 +53,15 @@ func TestPlan(t *testing.T) {
 	}
 	with := func(c *Cluster, change func(*Cluster)) *Cluster { change(c); return c }
 	four := [][]int{{0}, {0}, {0}, {0}}
+	idleShared := func(c *Cluster) *Cluster {
+		for i := range c.Nodes {
+			c.Nodes[i].SharedStore = 7
+		}
+		for i := range c.Regions {
+			c.Regions[i].SharedStore, c.Regions[i].History, c.Regions[i].MB = 7, history(0, 0), 1
+		}
+		return c
+	}
 	for _, test := range []struct {
 		name     string
 		cluster  *Cluster
@@ -70,6 +79,18 @@ func TestPlan(t *testing.T) {
 		{"one node", cluster(1, four...), "", false},
 		{"all on one node", cluster(2, four...), "move 0: 0 → 1, move 1: 0 → 1", false},
 		{"three would move", cluster(2, append(four, []int{0}, []int{0})...), "move 0: 0 → 1, move 1: 0 → 1", true},
+		{"idle shared regions", idleShared(cluster(3, four...)), "move 0: 0 → 1, move 1: 0 → 2", false},
+		{"one shared region more", idleShared(cluster(2, []int{0}, []int{0}, []int{1})), "", false},
+		{"a larger node owns more", with(idleShared(cluster(2, four...)), func(c *Cluster) { c.Nodes[0].Capacity = 3000 }), "move 0: 0 → 1", false},
+		{"a node of another store", with(idleShared(cluster(2, four...)), func(c *Cluster) { c.Nodes[1].SharedStore = 8 }), "", false},
+		{"large shared regions stay", with(idleShared(cluster(2, four...)), func(c *Cluster) {
+			c.Regions[0].MB, c.Regions[1].MB, c.Regions[2].MB = 1000, 1000, 1000
+		}), "move 3: 0 → 1", false},
+		{"even load goes before even counts", with(idleShared(cluster(2, append(four, []int{1})...)), func(c *Cluster) {
+			for i, write := range []float32{100, 100, 100, 100, 400} {
+				c.Regions[i].History = history(write, 0)
+			}
+		}), "", false},
 		{"a copy is under way", with(cluster(2, four...), func(c *Cluster) {
 			c.Pending = []Decision{{Op: Move, Region: 3, From: 0, To: 1}}
 		}), "move 0: 0 → 1", false},
