@@ -250,11 +250,14 @@ func (r *sharedRun) killOwner() {
 }
 
 func (r *sharedRun) drain() {
-	const node = 0
-	keys, err := r.KeysLedBy(r.t.Context(), node, "drained-")
-	must(r.t, err)
-	if len(keys) < drainedRegions {
-		r.t.Fatalf("the datanode has only %d regions", len(keys))
+	// Placement is not exactly even, but some datanode has at least its share.
+	node, keys := -1, []string(nil)
+	for len(keys) < drainedRegions {
+		var err error
+		node++
+		keys, err = r.KeysLedBy(r.t.Context(), node, "drained-")
+		must(r.t, err)
+		r.t.Logf("datanode %d has %d regions", node+1, len(keys))
 	}
 	first, err := r.KeysLedBy(r.t.Context(), node, "before-")
 	must(r.t, err)

@@ -77,7 +77,9 @@ func TestManifestsAreDeletedFirst(t *testing.T) {
 		store, gate := &storetest.Memory{}, &storetest.Gate{}
 		l := filledLog(t, storetest.Intercept(store, gate.Intercept))
 		before := store.Keys("")
-		gate.Hold(func(c storetest.Call) bool { return c.Op == storetest.Delete && strings.Contains(c.Key, manifestFolder) })
+		gate.Hold(func(c storetest.Call) bool {
+			return c.Op == storetest.Delete && strings.Contains(c.Key, manifestFolder)
+		})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		if err := l.Collect(ctx); !errors.Is(err, context.DeadlineExceeded) || !slices.Equal(store.Keys(""), before) {

@@ -25,7 +25,7 @@ const (
 	// fenceBytes is the size of an object without payload.
 	fenceBytes = headerBytes + crc32.Size
 
-	// maxReads is how often an object with a wrong checksum is read, as the network may be at fault.
+	// maxReads is how often an object with a wrong checksum is read. The network may be at fault.
 	maxReads = 3
 	// maxOutage is how long a creation is repeated while the store returns errors. To give up
 	// costs a replay of the region.

@@ -34,8 +34,8 @@ func Open(ctx context.Context, cfg Config, epoch uint64, replay Replay) (*Log, e
 		if errors.Is(err, ErrFenced) {
 			break
 		}
-		// A later checkpoint allows deletions. The fence, or a late fence that was replayed, may then
-		// have the number of a deleted batch. A deletion also explains a missing object.
+		// A later checkpoint allows deletions. The fence, or a late fence that was replayed, may
+		// then have the number of a deleted batch. A deletion also explains a missing object.
 		latest, listErr := l.latestCheckpoint(ctx)
 		if listErr == nil && latest == base {
 			if err == nil {

@@ -84,14 +84,14 @@ func (s *schedule) disturb(ctx context.Context, call storetest.Call) error {
 	}
 	delay()
 	defer delay()
-	switch {
-	case s.fault():
+	if s.fault() {
 		s.running.Go(func() {
 			time.Sleep(s.upTo(time.Second))
 			_ = call.Do()
 		})
 		return errors.New("the request is late")
-	case s.fault():
+	}
+	if s.fault() {
 		_ = call.Do()
 		return fmt.Errorf("the response is lost: %w", io.EOF)
 	}

@@ -174,7 +174,9 @@ func TestSharedWritesShareAnObject(t *testing.T) {
 func TestSharedWritesGoOnDuringAnUpload(t *testing.T) {
 	simulateShared(t, 1, func(t *testing.T, c *sharedCluster) {
 		_, gate := c.owner()
-		gate.Hold(func(c storetest.Call) bool { return c.Op == storetest.Create && strings.Contains(c.Key, "/checkpoint/") })
+		gate.Hold(func(c storetest.Call) bool {
+			return c.Op == storetest.Create && strings.Contains(c.Key, "/checkpoint/")
+		})
 		c.count(60, nil)
 		held, before := gate.Held(), len(c.store.Keys(""))
 		gate.Release()

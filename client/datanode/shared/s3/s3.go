@@ -67,7 +67,7 @@ func (s store) Create(ctx context.Context, key string, data []byte) error {
 		case status != http.StatusConflict || conflicts == maxConflicts:
 			return s.AnnotateError(err)
 		}
-		// ConditionalRequestConflict doesn't say that the object exists: the other request may fail.
+		// ConditionalRequestConflict doesn't mean that the object exists: its rival may fail.
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
