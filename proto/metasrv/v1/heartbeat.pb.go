@@ -1913,8 +1913,11 @@ type NodeInfo struct {
 	// that store, and must set keeps_leases. 0: the node has its replicas on its own disk. Needs
 	// cluster version 5.
 	SharedStoreId uint64 `protobuf:"varint,24,opt,name=shared_store_id,json=sharedStoreId,proto3" json:"shared_store_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Where that store is, such as s3://BUCKET/PREFIX. Optional, and without credentials. A copy of a
+	// store has the same id, so a node is refused while a live node of its store names another location.
+	SharedStoreLocation string `protobuf:"bytes,25,opt,name=shared_store_location,json=sharedStoreLocation,proto3" json:"shared_store_location,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *NodeInfo) Reset() {
@@ -2029,6 +2032,13 @@ func (x *NodeInfo) GetSharedStoreId() uint64 {
 		return x.SharedStoreId
 	}
 	return 0
+}
+
+func (x *NodeInfo) GetSharedStoreLocation() string {
+	if x != nil {
+		return x.SharedStoreLocation
+	}
+	return ""
 }
 
 // Capacity is what a node can serve. 0: unknown.
@@ -4014,7 +4024,7 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\n" +
 	"is_learner\x18\x03 \x01(\bR\tisLearner\x12\x1b\n" +
 	"\tlog_epoch\x18\x14 \x01(\x04R\blogEpoch\x12!\n" +
-	"\flog_sequence\x18\x15 \x01(\x04R\vlogSequence\"\xea\x04\n" +
+	"\flog_sequence\x18\x15 \x01(\x04R\vlogSequence\"\x9e\x05\n" +
 	"\bNodeInfo\x12(\n" +
 	"\x04role\x18\x01 \x01(\x0e2\x14.metasrv.v1.NodeRoleR\x04role\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x128\n" +
@@ -4027,7 +4037,8 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x05group\x18\x15 \x01(\tR\x05group\x121\n" +
 	"\tabilities\x18\x16 \x03(\x0e2\x13.metasrv.v1.AbilityR\tabilities\x12\x1c\n" +
 	"\tephemeral\x18\x17 \x01(\bR\tephemeral\x12&\n" +
-	"\x0fshared_store_id\x18\x18 \x01(\x04R\rsharedStoreId\x1a9\n" +
+	"\x0fshared_store_id\x18\x18 \x01(\x04R\rsharedStoreId\x122\n" +
+	"\x15shared_store_location\x18\x19 \x01(\tR\x13sharedStoreLocation\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a8\n" +

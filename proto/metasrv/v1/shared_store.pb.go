@@ -184,8 +184,11 @@ func (x *StoreTaskResult) GetNoDefinitions() bool {
 type StoredTable struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	TableId uint64                 `protobuf:"varint,1,opt,name=table_id,json=tableId,proto3" json:"table_id,omitempty"`
-	// The definition with the highest Table.schema_version. Absent if the table has a tombstone.
-	Definition    *Table `protobuf:"bytes,2,opt,name=definition,proto3" json:"definition,omitempty"`
+	// The definition with the highest Table.schema_version. Absent if the table has a tombstone, or
+	// if damage is set.
+	Definition *Table `protobuf:"bytes,2,opt,name=definition,proto3" json:"definition,omitempty"`
+	// Why that definition can't be read (human-readable).
+	Damage        string `protobuf:"bytes,3,opt,name=damage,proto3" json:"damage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -232,6 +235,13 @@ func (x *StoredTable) GetDefinition() *Table {
 		return x.Definition
 	}
 	return nil
+}
+
+func (x *StoredTable) GetDamage() string {
+	if x != nil {
+		return x.Damage
+	}
+	return ""
 }
 
 // PurgeTable deletes all objects of a dropped table. The node first stores a tombstone, which it
@@ -348,12 +358,13 @@ const file_metasrv_v1_shared_store_proto_rawDesc = "" +
 	"\x04task\x18\x01 \x01(\v2\x15.metasrv.v1.StoreTaskR\x04task\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12/\n" +
 	"\x06tables\x18\x03 \x03(\v2\x17.metasrv.v1.StoredTableR\x06tables\x12%\n" +
-	"\x0eno_definitions\x18\x04 \x01(\bR\rnoDefinitions\"[\n" +
+	"\x0eno_definitions\x18\x04 \x01(\bR\rnoDefinitions\"s\n" +
 	"\vStoredTable\x12\x19\n" +
 	"\btable_id\x18\x01 \x01(\x04R\atableId\x121\n" +
 	"\n" +
 	"definition\x18\x02 \x01(\v2\x11.metasrv.v1.TableR\n" +
-	"definitionB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"definition\x12\x16\n" +
+	"\x06damage\x18\x03 \x01(\tR\x06damageB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_shared_store_proto_rawDescOnce sync.Once

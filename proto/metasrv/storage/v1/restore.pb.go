@@ -224,6 +224,8 @@ type RestoredNode struct {
 	MayHaveOrphans bool `protobuf:"varint,2,opt,name=may_have_orphans,json=mayHaveOrphans,proto3" json:"may_have_orphans,omitempty"`
 	// The node kept no region leases at the time of the backup.
 	WithoutLeases bool `protobuf:"varint,3,opt,name=without_leases,json=withoutLeases,proto3" json:"without_leases,omitempty"`
+	// The shared store that may_have_orphans is about, or 0 for the node's disk. Since version 5.
+	SharedStoreId uint64 `protobuf:"varint,4,opt,name=shared_store_id,json=sharedStoreId,proto3" json:"shared_store_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -277,6 +279,13 @@ func (x *RestoredNode) GetWithoutLeases() bool {
 		return x.WithoutLeases
 	}
 	return false
+}
+
+func (x *RestoredNode) GetSharedStoreId() uint64 {
+	if x != nil {
+		return x.SharedStoreId
+	}
+	return 0
 }
 
 // RestoredTable says what the reports of datanodes have changed in a table after a restore.
@@ -687,11 +696,12 @@ const file_metasrv_storage_v1_restore_proto_rawDesc = "" +
 	"\x0efirst_table_id\x18\x01 \x01(\x04R\ffirstTableId\x12 \n" +
 	"\fend_table_id\x18\x02 \x01(\x04R\n" +
 	"endTableId\x12$\n" +
-	"\x0eend_replica_id\x18\x03 \x01(\x04R\fendReplicaId\"x\n" +
+	"\x0eend_replica_id\x18\x03 \x01(\x04R\fendReplicaId\"\xa0\x01\n" +
 	"\fRestoredNode\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12(\n" +
 	"\x10may_have_orphans\x18\x02 \x01(\bR\x0emayHaveOrphans\x12%\n" +
-	"\x0ewithout_leases\x18\x03 \x01(\bR\rwithoutLeases\"\xf7\x03\n" +
+	"\x0ewithout_leases\x18\x03 \x01(\bR\rwithoutLeases\x12&\n" +
+	"\x0fshared_store_id\x18\x04 \x01(\x04R\rsharedStoreId\"\xf7\x03\n" +
 	"\rRestoredTable\x12\x19\n" +
 	"\btable_id\x18\x01 \x01(\x04R\atableId\x12$\n" +
 	"\x0erestored_at_ms\x18\x02 \x01(\x03R\frestoredAtMs\x12#\n" +
