@@ -7,6 +7,7 @@ import (
 	"context"
 	"crypto/md5"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -32,6 +33,8 @@ const (
 // request.
 func Open(location string) (shared.Store, error) {
 	switch scheme, _, isURL := strings.Cut(location, "://"); {
+	case !isURL && strings.HasPrefix(strings.ToLower(location), "s3:"):
+		return nil, errors.New("the store begins with s3:, but a bucket is written as s3://BUCKET/PREFIX")
 	case !isURL:
 		return shared.OpenFolder(location)
 	case !strings.HasPrefix(location, bucket.Scheme):

@@ -36,6 +36,15 @@ func TestContract(t *testing.T) {
 	}
 }
 
+func TestMistypedBucketIsNoFolder(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, location := range []string{"s3:/bucket", "s3:bucket", "S3:/bucket"} {
+		if _, err := Open(location); err == nil || !strings.Contains(err.Error(), "s3://BUCKET/PREFIX") {
+			t.Errorf("%s: %v", location, err)
+		}
+	}
+}
+
 func refuse(w http.ResponseWriter, status int, code string) {
 	w.WriteHeader(status)
 	fmt.Fprintf(w, "<Error><Code>%s</Code><Message>%[1]s</Message></Error>", code)
