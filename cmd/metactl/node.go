@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -95,22 +96,40 @@ func anyNodeInGroup(nodes []*metasrvpb.Node) bool {
 	return slices.ContainsFunc(nodes, func(n *metasrvpb.Node) bool { return n.GetInfo().GetGroup() != "" })
 }
 
-// nodeColumns returns the column headers of "node list". GROUP is included only if some node
-// belongs to a group.
+func anyNodeHasStore(nodes []*metasrvpb.Node) bool {
+	return slices.ContainsFunc(nodes, func(n *metasrvpb.Node) bool { return n.GetInfo().GetSharedStoreId() != 0 })
+}
+
+// nodeStoreText returns the location of a node's shared store, or else its id.
+func nodeStoreText(info *metasrvpb.NodeInfo) string {
+	if info.GetSharedStoreId() == 0 {
+		return output.EmptyCell
+	}
+	return cmp.Or(info.GetSharedStoreLocation(), fmt.Sprint(info.GetSharedStoreId()))
+}
+
+// nodeColumns returns the column headers of "node list". GROUP and STORE are included only if some
+// node has one.
 func nodeColumns(nodes []*metasrvpb.Node) []string {
 	columns := []string{"NODE", "ADDRESS", "ROLE"}
 	if anyNodeInGroup(nodes) {
 		columns = append(columns, "GROUP")
 	}
+	if anyNodeHasStore(nodes) {
+		columns = append(columns, "STORE")
+	}
 	return append(columns, "STATE", "HEARTBEAT", "REPLICAS", "LEADERS", "CPU", "MEMORY", "DISK", "VERSION")
 }
 
 func addNodeRows(g *output.Grid, nodes []*metasrvpb.Node) {
-	grouped := anyNodeInGroup(nodes)
+	grouped, shared := anyNodeInGroup(nodes), anyNodeHasStore(nodes)
 	for _, n := range nodes {
 		row := []string{output.Number(n.GetPeer().GetId()), n.GetPeer().GetAddr(), nodeRole(n)}
 		if grouped {
 			row = append(row, n.GetInfo().GetGroup())
+		}
+		if shared {
+			row = append(row, nodeStoreText(n.GetInfo()))
 		}
 		g.Row(append(row, nodeStatusText(n), lastHeartbeatText(n), output.Number(n.Replicas), output.Number(n.RegionLeaders),
 			cpuText(n.Stat), sizeOrNone(n.GetStat().GetMemoryUsedBytes()), sizeOrNone(n.GetStat().GetDiskUsedBytes()), n.GetInfo().GetVersion())...)

@@ -42,7 +42,11 @@ func nodeRows(n *metasrvpb.Node) [][2]string {
 			reservedThroughputText(w, capacity.GetWcusPerSecond(), "WCU")})
 	}
 	if store := info.GetSharedStoreId(); store != 0 {
-		rows = append(rows, [2]string{"Shared store", fmt.Sprint(store)})
+		text := fmt.Sprint(store)
+		if location := info.GetSharedStoreLocation(); location != "" {
+			text += " (" + location + ")"
+		}
+		rows = append(rows, [2]string{"Shared store", text})
 	}
 	if has := metasrvpb.AbilitiesOf(info.GetAbilities()...); has != 0 {
 		rows = append(rows, [2]string{"Abilities", has.String()})

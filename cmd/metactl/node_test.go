@@ -1,6 +1,7 @@
 package main
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -27,6 +28,28 @@ func TestNodesAreListedWithTheirGroups(t *testing.T) {
 	at := strings.Index(lines[0], "GROUP")
 	if at < 0 || !strings.HasPrefix(lines[1][at:], "-") || !strings.HasPrefix(lines[2][at:], "blue ") {
 		t.Errorf("with a group: %q", lines)
+	}
+}
+
+func TestNodesAreShownWithTheirStores(t *testing.T) {
+	nodes := []*metasrvpb.Node{
+		{}, {Info: &metasrvpb.NodeInfo{SharedStoreId: 7}}, {Info: &metasrvpb.NodeInfo{SharedStoreId: 8, SharedStoreLocation: "s3://b/p"}},
+	}
+	if columns := nodeColumns(nodes[:1]); slices.Contains(columns, "STORE") {
+		t.Errorf("without stores: %q", columns)
+	}
+	var b strings.Builder
+	g := output.NewGrid(output.NewPrinter(&b), nodeColumns(nodes)...)
+	addNodeRows(g, nodes)
+	g.Flush()
+	lines := strings.Split(b.String(), "\n")
+	for i, want := range []string{"- ", "7 ", "s3://b/p "} {
+		if at := strings.Index(lines[0], "STORE"); at < 0 || !strings.HasPrefix(lines[i+1][at:], want) {
+			t.Errorf("node %d lacks the store %q: %q", i, want, lines)
+		}
+	}
+	if rows := nodeRows(nodes[2]); !slices.Contains(rows, [2]string{"Shared store", "8 (s3://b/p)"}) {
+		t.Errorf("node get shows %q", rows)
 	}
 }
 
