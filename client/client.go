@@ -113,6 +113,10 @@ func (c *Client) Leader() string { return c.members.knownLeader() }
 // ClusterID returns the id of the cluster, or 0 before its first response.
 func (c *Client) ClusterID() uint64 { return c.identities.clusterID() }
 
+// ClusterIncarnation returns the cluster's incarnation from the latest responses. It changes with
+// each restore, recovery or rebuild, and is 0 before the first of them.
+func (c *Client) ClusterIncarnation() uint64 { return c.identities.incarnation() }
+
 // closeSessionTimeout limits the time for closing a session. A session that is not closed expires
 // later.
 const closeSessionTimeout = 500 * time.Millisecond

@@ -151,10 +151,7 @@ func (c *catalog) list(ctx context.Context, after metasrv.TableID) ([]*metasrvpb
 	group.SetLimit(listConcurrency)
 	for _, table := range tables {
 		if key := lastKeys[table.GetTableId()]; !strings.HasSuffix(key, tombstoneName) {
-			group.Go(func() (err error) {
-				table.Definition, err = c.readDefinition(ctx, key)
-				return err
-			})
+			group.Go(func() error { return c.readDefinition(ctx, key, table) })
 		}
 	}
 	if err := group.Wait(); err != nil {
@@ -195,17 +192,19 @@ func (c *catalog) listKeys(ctx context.Context, after metasrv.TableID) (tables [
 	}
 }
 
-// readDefinition doesn't fall back to an older version of a damaged definition. That version could
-// say that the table is dropped.
-func (c *catalog) readDefinition(ctx context.Context, key string) (*metasrvpb.Table, error) {
+// readDefinition sets the definition of stored, or its damage. It doesn't fall back to an older
+// version, which could say that the table is dropped.
+func (c *catalog) readDefinition(ctx context.Context, key string, stored *metasrvpb.StoredTable) error {
 	data, err := c.store.Get(ctx, key)
 	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", key, err)
+		return fmt.Errorf("read %s: %w", key, err)
 	}
 	table, end := &metasrvpb.Table{}, len(data)-crc32.Size
 	if end < 0 || binary.BigEndian.Uint32(data[end:]) != definitionChecksum(data[:end]) ||
 		proto.Unmarshal(data[:end], table) != nil || c.definitionKey(table) != key {
-		return nil, fmt.Errorf("the table definition %s is damaged: restore the object from a copy, or delete it", key)
+		stored.Damage = fmt.Sprintf("the table definition %s is damaged: put the object back from a copy", key)
+	} else {
+		stored.Definition = table
 	}
-	return table, nil
+	return nil
 }

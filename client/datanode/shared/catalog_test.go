@@ -109,6 +109,10 @@ func TestListHasTheNewestDefinitionsInPages(t *testing.T) {
 
 		const key = "5/catalog/00000000000000000003/00000000000000000010"
 		s.store.FlipBit(key, 9)
-		expectText(t, s.list(0).GetError(), key+" is damaged")
+		got = s.list(0).GetTables()
+		if len(got) != 128 || got[2].GetDefinition() != nil || !proto.Equal(got[3], want[3]) {
+			t.Fatalf("with a damaged definition, the list has %v", got)
+		}
+		expectText(t, got[2].GetDamage(), key+" is damaged")
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
@@ -38,23 +39,19 @@ type cluster struct {
 	client   *client.Client
 	frontend *frontend.Frontend
 	nodes    sync.Map
+	member   *server.Server
 }
 
 func runCluster(t *testing.T, cfg shared.Config, test func(t *testing.T, c *cluster)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, own := &cluster{t: t, engine: &engine{}, cfg: cfg}, server.Default()
-		own.NodeID, own.DataDir, own.Insecure, own.Logger = "m", t.TempDir(), true, testLogger(t)
-		own.GRPCAddr, own.RaftAddr, own.HTTPAddr = memberHost+":1", memberHost+":2", memberHost+":3"
-		host := c.network.Host(memberHost)
-		own.Network, own.Listen = host, host.Listen
-		member, err := server.Start(own)
-		must(t, err)
-		t.Cleanup(func() { _ = member.Close() })
-		must(t, member.WaitReady(t.Context()))
+		c := &cluster{t: t, engine: &engine{}, cfg: cfg}
+		c.startMember(c.memberConfig())
+		t.Cleanup(func() { _ = c.member.Close() })
 		for id := range metasrv.NodeID(3) {
 			c.start(id + 1)
 		}
+		var err error
 		c.client, err = client.New(clientConfig(c.network.Host("10.0.0.200")))
 		must(t, err)
 		defer c.client.Close()
@@ -63,6 +60,22 @@ func runCluster(t *testing.T, cfg shared.Config, test func(t *testing.T, c *clus
 		time.Sleep(3 * time.Second) // until the new cluster has settled
 		test(t, c)
 	})
+}
+
+// memberConfig returns the settings of a member with an empty folder.
+func (c *cluster) memberConfig() server.Config {
+	own, host := server.Default(), c.network.Host(memberHost)
+	own.NodeID, own.DataDir, own.Insecure, own.Logger = "m", c.t.TempDir(), true, testLogger(c.t)
+	own.GRPCAddr, own.RaftAddr, own.HTTPAddr = memberHost+":1", memberHost+":2", memberHost+":3"
+	own.Network, own.Listen = host, host.Listen
+	return own
+}
+
+func (c *cluster) startMember(cfg server.Config) {
+	var err error
+	c.member, err = server.Start(cfg)
+	must(c.t, err)
+	must(c.t, c.member.WaitReady(c.t.Context()))
 }
 
 func (c *cluster) start(id metasrv.NodeID) {
@@ -211,6 +224,67 @@ func TestRetainedDropReachesTheStore(t *testing.T) {
 			return table.GetState() == metasrvpb.TableState_TABLE_STATE_RETAINED
 		})
 	})
+}
+
+func TestShardsReturnAfterARebuildButNotAfterADrop(t *testing.T) {
+	runCluster(t, shared.Config{Service: "s", Shards: 2}, func(t *testing.T, c *cluster) {
+		exists := func() bool {
+			_, err := c.frontend.Routes().Fresh(t.Context(), frontend.TableName("s"))
+			return err == nil
+		}
+		_, r := c.write("s", "key")
+		time.Sleep(15 * time.Second) // until each node has seen the table
+		_, err := c.client.Router().Delete(t.Context(), &metasrvpb.DeleteRequest{TableName: r.Table.GetTableName(), Purge: true})
+		must(t, err)
+		if time.Sleep(30 * time.Second); exists() {
+			t.Fatal("the dropped table is back")
+		}
+
+		must(t, c.member.Close())
+		rebuilt := c.memberConfig()
+		_, err = server.Rebuild(&rebuilt, r.Cluster)
+		must(t, err)
+		c.startMember(rebuilt)
+		c.await("the table exists", exists)
+	})
+}
+
+func TestDeniedCreationOfShardsEndsRun(t *testing.T) {
+	runCluster(t, shared.Config{Service: "other"}, func(t *testing.T, c *cluster) {
+		cfg := shared.Config{Service: "s", Shards: 2}
+		cfg.ID, cfg.Addr, cfg.Metasrv, cfg.Logger = 4, "10.0.0.4:1", clientConfig(c.network.Host("10.0.0.4")), testLogger(t)
+		cfg.Metasrv.DialOptions = append(cfg.Metasrv.DialOptions, grpc.WithChainUnaryInterceptor(
+			func(ctx context.Context, method string, request, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+				if method == metasrvpb.Router_Create_FullMethodName {
+					return metasrv.ErrPermissionDenied.With("a datanode may not create tables")
+				}
+				return invoke(ctx, method, request, reply, cc, opts...)
+			}))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		err := shared.Run(ctx, cfg, c.engine)
+		if !errors.Is(err, metasrv.ErrPermissionDenied) || !strings.Contains(err.Error(), "an admin or a frontend") {
+			t.Errorf("Run returned %v", err)
+		}
+	})
+}
+
+func TestNodesRegisterTheLocationOfTheirStore(t *testing.T) {
+	folder, err := shared.OpenFolder(t.TempDir())
+	must(t, err)
+	for want, cfg := range map[string]shared.Config{
+		"service s": {Service: "s"}, folder.(shared.Locator).Location(): {Store: folder}, "": {Store: &storetest.Memory{}},
+	} {
+		t.Run("", func(t *testing.T) {
+			runCluster(t, cfg, func(t *testing.T, c *cluster) {
+				resp, err := c.client.Cluster().GetNode(t.Context(), &metasrvpb.GetNodeRequest{NodeId: 1})
+				must(t, err)
+				if got := resp.GetNode().GetInfo().GetSharedStoreLocation(); got != want {
+					t.Errorf("got %q, want %q", got, want)
+				}
+			})
+		})
+	}
 }
 
 // Ten writes a second keep three nodes busy.

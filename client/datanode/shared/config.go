@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"flag"
+	"strings"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/datanode"
@@ -19,7 +20,9 @@ type Config struct {
 	// each other's regions.
 	Service string
 	// Shards makes Run create a table with the name Service and this many regions, unless the table
-	// exists. 0: the caller creates the tables. The engine must not be a Creator.
+	// exists. Run checks at its start, and after each restore or rebuild of metasrv. It returns
+	// metasrv.ErrPermissionDenied if the table is missing and the node may not create it.
+	// 0: the caller creates the tables. The engine must not be a Creator.
 	Shards uint32
 }
 
@@ -48,6 +51,17 @@ func (c *Config) Validate() error {
 	withDir := c.Config
 	withDir.Dir = "unused"
 	return withDir.Validate()
+}
+
+// storeLocation returns "" for a Store that is no Locator.
+func (c *Config) storeLocation() string {
+	if c.Store == nil {
+		return "service " + c.Service
+	}
+	if locator, ok := c.Store.(Locator); ok {
+		return strings.ToValidUTF8(locator.Location(), "?")
+	}
+	return ""
 }
 
 // ServiceStoreID returns the store id of the nodes with the given Config.Service.

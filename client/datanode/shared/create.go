@@ -14,8 +14,12 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// maxCreationPause limits the backoff of createShards.
-const maxCreationPause = 10 * time.Second
+const (
+	// maxCreationPause limits the backoff of createShards.
+	maxCreationPause = 10 * time.Second
+	// restorePollInterval is how often keepShards checks whether the client has seen a restore.
+	restorePollInterval = time.Second
+)
 
 // CreateTable is like Frontend.CreateTable for a table on shared storage. If the cluster has
 // several stores, request.shared_store_id must name one. create passes each region to
@@ -26,14 +30,30 @@ func CreateTable(ctx context.Context, f *frontend.Frontend, request *metasrvpb.C
 	return f.CreateTable(ctx, request, create)
 }
 
-// createShards creates the table of Config.Shards. It returns an error only if metasrv can never
-// accept the table.
-func (n *Node[R]) createShards(ctx context.Context) error {
+// keepShards calls createShards once in each incarnation of the cluster, until ctx is done. A new
+// registration is no reason for a call, because an operator may have dropped the table.
+func (n *Node[R]) keepShards(ctx context.Context) error {
 	for n.heartbeats.Incarnation() == 0 {
 		if !sleep(ctx, pollInterval) {
 			return nil
 		}
 	}
+	for {
+		incarnation := n.client.ClusterIncarnation()
+		if err := n.createShards(ctx); err != nil {
+			return err
+		}
+		for n.client.ClusterIncarnation() == incarnation {
+			if !sleep(ctx, restorePollInterval) {
+				return nil
+			}
+		}
+	}
+}
+
+// createShards creates the table of Config.Shards, unless it exists. It returns an error only if a
+// retry can't help.
+func (n *Node[R]) createShards(ctx context.Context) error {
 	f := frontend.New(n.client)
 	defer f.Close()
 	request := frontend.KeyValueTable(n.cfg.Service, n.cfg.Shards, 1)
@@ -49,6 +69,9 @@ func (n *Node[R]) createShards(ctx context.Context) error {
 			return nil
 		case errors.Is(err, metasrv.ErrInvalidArgument):
 			return fmt.Errorf("create the table of the shards: %w", err)
+		case errors.Is(err, metasrv.ErrPermissionDenied):
+			return fmt.Errorf("create the table %q of the shards: %w. Create it once with the credentials of an admin or a frontend: "+
+				"see docs/sharding-a-service.md", n.cfg.Service, err)
 		case pause == maxCreationPause && ctx.Err() == nil:
 			n.cfg.Logger.Warn("the table of the shards can't be created yet", "table", n.cfg.Service, "error", err)
 		}

@@ -21,7 +21,7 @@ type Engine[R any] interface {
 	//
 	// Open is called under a lease, at most once in an epoch, and after the Close of this node's
 	// previous opening. It has no time limit. ctx lasts until the node gives the region up, so it
-	// also suits background work.
+	// also suits background work. The regions of a dropped table stay closed during its retention.
 	Open(ctx context.Context, info RegionInfo) (R, error)
 	// Close releases an open region after its last request. The next owner waits for Close, so it
 	// must be quick. It must delete no data. A killed process never calls it.

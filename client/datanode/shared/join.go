@@ -92,8 +92,8 @@ func checkLocation(ctx context.Context, store Store) error {
 	}
 	data, err := store.Get(ctx, locationKey)
 	if first := strings.TrimSpace(string(data)); err == nil && first != strings.TrimSpace(here) {
-		return fmt.Errorf("%w of %.200q. Use that store. If no datanode of this cluster has used it since the copy began, or ever will, "+
-			"delete %s/%s instead", ErrCopiedStore, first, here, locationKey)
+		return fmt.Errorf("%w of %.200q, and a cluster must never use both. Start this datanode on the original. "+
+			"If the copy replaces the original, or serves only a separate cluster, delete %s/%s", ErrCopiedStore, first, here, locationKey)
 	}
 	return err
 }

@@ -93,6 +93,7 @@ func NewNode[R any](ctx context.Context, cfg Config, engine Engine[R]) (*Node[R]
 		stopProbe()
 		return nil, err
 	}
+	cfg.Logger.Info("node uses a shared store", "store_id", n.storeID, "location", cfg.storeLocation())
 	n.health.noteRequest()
 	n.heartbeats = client.NewHeartbeatTask(n.client, n.heartbeatConfig())
 	return n, nil
@@ -103,7 +104,7 @@ func (n *Node[R]) heartbeatConfig() client.HeartbeatConfig {
 		Peer: &metasrvpb.Peer{Id: uint64(n.cfg.ID), Addr: n.cfg.Addr}, AwaitOwnCluster: n.cfg.AwaitOwnCluster,
 		NodeInfo: &metasrvpb.NodeInfo{
 			Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, Version: n.cfg.Version, Labels: n.cfg.Labels,
-			Capacity: cmp.Or(n.cfg.Capacity, n.meter.Capacity()), SharedStoreId: n.storeID,
+			Capacity: cmp.Or(n.cfg.Capacity, n.meter.Capacity()), SharedStoreId: n.storeID, SharedStoreLocation: n.cfg.storeLocation(),
 			Abilities: []metasrvpb.Ability{metasrvpb.Ability_ABILITY_SHARED_STORAGE},
 			// Each process is new storage, so that it inherits no epoch.
 			StorageUuid: uuid.NewString(),
@@ -131,7 +132,7 @@ func (n *Node[R]) Run(ctx context.Context) error {
 	}
 	if n.cfg.Shards > 0 {
 		background.Go(func() {
-			if shardsErr = n.createShards(running); shardsErr != nil {
+			if shardsErr = n.keepShards(running); shardsErr != nil {
 				stop()
 			}
 		})

@@ -39,7 +39,8 @@ type opening[R any] struct {
 	// ctx is done once the opening has ended. Its cause says why.
 	ctx    context.Context
 	cancel context.CancelCauseFunc
-	// opened is closed when region is set. closed is closed when the engine is done with it.
+	// opened is closed when region is set, or when a retained table's definition is stored. closed
+	// is closed when the engine is done with the region.
 	opened, closed chan struct{}
 	region         R
 	requests       sync.WaitGroup
@@ -72,9 +73,14 @@ func (o *opening[R]) run(previousClosed <-chan struct{}) {
 		hangs.Stop()
 	}
 	began := time.Now()
-	if err := o.open(); err != nil {
+	switch err := o.open(); {
+	case err != nil:
 		o.end(fmt.Errorf("open region %s in epoch %d: %w", o.info.Region, o.info.Epoch, err))
-	} else {
+	case o.isRetained():
+		close(o.opened)
+		n.heartbeats.Beat()
+		<-o.ctx.Done()
+	default:
 		close(o.opened)
 		n.heartbeats.Beat()
 		logger.Info("region opened", "duration", time.Since(began).Round(time.Millisecond))
@@ -97,7 +103,7 @@ func (o *opening[R]) run(previousClosed <-chan struct{}) {
 
 func (o *opening[R]) open() error {
 	n := o.node
-	if err := n.catalog.define(o.ctx, o.info.Table); err != nil {
+	if err := n.catalog.define(o.ctx, o.info.Table); err != nil || o.isRetained() {
 		return err
 	}
 	if err := o.awaitLeaseAndSlot(); err != nil {
@@ -110,6 +116,12 @@ func (o *opening[R]) open() error {
 	region, err := n.engine.Open(o.ctx, o.info)
 	o.region = region
 	return err
+}
+
+// isRetained reports whether the table is dropped but retained. The region then counts as open, but
+// the engine doesn't get it. An undrop raises the epoch.
+func (o *opening[R]) isRetained() bool {
+	return o.info.Table.GetState() == metasrvpb.TableState_TABLE_STATE_RETAINED
 }
 
 // awaitLeaseAndSlot acquires one of Node.openSlots under a lease. Without a lease, the region may

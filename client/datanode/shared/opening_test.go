@@ -200,3 +200,27 @@ func TestRequestsNeedTheirRouteAndALease(t *testing.T) {
 		s.expect(t, "open 0@2")
 	})
 }
+
+func TestRetainedTableStaysClosedUntilItsUndrop(t *testing.T) {
+	runScript(t, func(t *testing.T, s *script) {
+		s.open(config(0, 1))
+		retained := s.table(tableID, 2)
+		retained.State = metasrvpb.TableState_TABLE_STATE_RETAINED
+		s.openTable(retained, config(0, 2))
+		s.expectReport("0@2 open")
+		s.expect(t, "open 0@1", "close 0@1")
+		s.expectKeys("5/catalog/00000000000000001024/00000000000000000001", "5/catalog/00000000000000001024/00000000000000000002")
+		if _, ok := errors.AsType[*datanode.InvalidRouteError](s.write(config(0, 2), nothing)); !ok {
+			t.Error("a write has got no invalid route")
+		}
+		s.locked(func() {
+			if size := s.stats[2].GetApproximateSize(); size != 0 {
+				t.Errorf("the closed region has the size %d", size)
+			}
+		})
+
+		s.openTable(s.table(tableID, 3), config(0, 3))
+		must(t, s.write(config(0, 3), nothing))
+		s.expect(t, "open 0@3")
+	})
+}

@@ -53,7 +53,7 @@ func (o *opening[R]) stat() *metasrvpb.RegionStat {
 	}
 	var sized interface{ Size() uint64 }
 	if isClosed(o.opened) {
-		if stat.LogEpoch = o.info.Epoch; !isClosed(o.closed) {
+		if stat.LogEpoch = o.info.Epoch; !isClosed(o.closed) && !o.isRetained() {
 			sized, _ = any(o.region).(interface{ Size() uint64 })
 		}
 	}

@@ -91,6 +91,8 @@ func (n *Node[R]) awaitOpen(ctx context.Context, route *datanode.Route) (*openin
 		return nil, &datanode.InvalidRouteError{Region: region, Message: "the region is not on this datanode"}
 	case epoch != o.info.Epoch || route.GetReplicaId() != uint64(o.replica):
 		return nil, o.invalidRoute("the region on this datanode has another replica id or leader_epoch")
+	case o.isRetained():
+		return nil, o.invalidRoute("the table is dropped")
 	case o.checkLease() != nil:
 		return o, nil
 	}

@@ -33,7 +33,8 @@ type Store interface {
 
 // Locator is a Store that knows its location, so that a Node can tell it from a copy.
 type Locator interface {
-	// Location must be the same on all datanodes of the store.
+	// Location must be the same on all datanodes of the store. It is logged and sent to metasrv, so
+	// it must not contain credentials.
 	Location() string
 }
 
