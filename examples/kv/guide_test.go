@@ -49,6 +49,16 @@ func TestCommandsOfTheGuide(t *testing.T) {
 	t.Run("pebble", func(t *testing.T) { runCommands(t, blocks[3], "\napple\tgreen\nplum\tblue\n") })
 }
 
+func TestCreationChoosesAmongStores(t *testing.T) {
+	suite.E2E(t)
+	runCommands(t, `metasrv dev --data-dir metasrv 2> metasrv.log &
+./kv -id 1 -addr 127.0.0.1:4001 -store a serve 2> 1.log &
+./kv -id 2 -addr 127.0.0.1:4002 -store b serve 2> 2.log &
+for i in $(seq 600); do grep -qs registered 1.log && grep -qs registered 2.log && break; sleep 0.1; done
+./kv -store-id $(cat b/store-id) create-shared fruit
+ls -d */*/catalog`, `^b/\d+/catalog\n$`)
+}
+
 func runCommands(t *testing.T, commands, wantPattern string) {
 	t.Parallel()
 	bin, err := suite.Programs("metasrv", "metactl", "kv", "pebble")

@@ -23,14 +23,15 @@ func main() {
 	cfg.RegisterTLSFlags(flag.CommandLine)
 	flag.StringVar(&cfg.ListenAddr, "listen", "", "local `host:port`, if it differs from -addr")
 	location := flag.String("store", "", "keep the data in this shared `folder` or s3://BUCKET/PREFIX, instead of -dir")
+	storeID := flag.Uint64("store-id", 0, "`id` of the store for create-shared, if the cluster has several")
 	flag.Parse()
-	if err := run(cfg, *location, flag.Args()); err != nil {
+	if err := run(cfg, *location, *storeID, flag.Args()); err != nil {
 		fmt.Fprintln(os.Stderr, "kv:", err)
 		os.Exit(1)
 	}
 }
 
-func run(cfg replicated.Config, location string, args []string) error {
+func run(cfg replicated.Config, location string, storeID uint64, args []string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if len(args) == 1 && args[0] == "serve" {
@@ -41,7 +42,7 @@ func run(cfg replicated.Config, location string, args []string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(request(ctx, db, args), db.Close())
+	return errors.Join(request(ctx, db, storeID, args), db.Close())
 }
 
 func serve(ctx context.Context, cfg replicated.Config, location string) error {
@@ -55,12 +56,14 @@ func serve(ctx context.Context, cfg replicated.Config, location string) error {
 	return replicated.RunShared(ctx, cfg, objects, newStore)
 }
 
-func request(ctx context.Context, db *replicated.Client, args []string) error {
+func request(ctx context.Context, db *replicated.Client, storeID uint64, args []string) error {
 	switch {
 	case len(args) == 2 && args[0] == "create":
 		return create(ctx, db, args[1])
 	case len(args) == 2 && args[0] == "create-shared":
-		return db.CreateSharedTable(ctx, frontend.KeyValueTable(args[1], 8, 1))
+		table := frontend.KeyValueTable(args[1], 8, 1)
+		table.SharedStoreId = storeID
+		return db.CreateSharedTable(ctx, table)
 	case len(args) == 4 && args[0] == "put":
 		_, err := db.Write(ctx, args[1], args[2], []byte(args[3]))
 		return err

@@ -42,7 +42,7 @@ func TestCreateOmitsTheMinimumOnlyDuringAnUpgrade(t *testing.T) {
 			cfg := client.Config{Endpoints: []string{memberAddr}, DialOptions: append(dialOptions(host), refuseMinInSync(refusal))}
 			db, err := replicated.NewClient(cfg, dialOptions(host)...)
 			must(t, err)
-			if err := request(t.Context(), db, []string{"create", refusal.Reason}); !errors.Is(err, want) {
+			if err := request(t.Context(), db, 0, []string{"create", refusal.Reason}); !errors.Is(err, want) {
 				t.Errorf("after %s: got %v, want %v", refusal.Reason, err, want)
 			}
 			must(t, db.Close())
