@@ -18,7 +18,7 @@ const maxEvenedMB = 64
 func (p *plan) balanceOwnerCounts() {
 	stores := map[metasrv.StoreID][]int{}
 	for i := range p.nodes {
-		if n := &p.cluster.Nodes[i]; n.SharedStore != 0 && n.Live && p.nodes[i].capacity > 0 {
+		if n := &p.cluster.Nodes[i]; n.SharedStore != 0 && n.Live {
 			stores[n.SharedStore] = append(stores[n.SharedStore], i)
 		}
 	}
@@ -31,7 +31,7 @@ func (p *plan) balanceOwnerCounts() {
 
 // ownedPerCapacity returns how many regions a node would own for its capacity, with added more.
 func (p *plan) ownedPerCapacity(node, added int) float64 {
-	return float64(p.nodes[node].leaders+added) / float64(p.nodes[node].capacity)
+	return float64(p.nodes[node].leaders+added) / max(float64(p.nodes[node].capacity), 1e-9)
 }
 
 // moveSurplusRegions moves regions of a node to those among nodes that own fewer.

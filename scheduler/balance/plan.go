@@ -79,8 +79,10 @@ func (p *plan) decide() (decisions []Decision, deferred bool) {
 	p.adviseSplits(false)
 	p.diagnoseOverloads()
 	p.balanceLeaderCounts()
-	if !p.cluster.IgnoreLoad && !p.deferred {
+	if !p.deferred {
 		p.balanceOwnerCounts()
+	}
+	if !p.cluster.IgnoreLoad && !p.deferred {
 		p.balanceDisks()
 	}
 	return p.decisions, p.deferred

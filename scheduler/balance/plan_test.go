@@ -80,6 +80,9 @@ func TestPlan(t *testing.T) {
 		{"all on one node", cluster(2, four...), "move 0: 0 → 1, move 1: 0 → 1", false},
 		{"three would move", cluster(2, append(four, []int{0}, []int{0})...), "move 0: 0 → 1, move 1: 0 → 1", true},
 		{"idle shared regions", idleShared(cluster(3, four...)), "move 0: 0 → 1, move 1: 0 → 2", false},
+		{"shared regions on nodes of unknown capacity", with(idleShared(cluster(2, four...)), func(c *Cluster) {
+			c.Nodes[0].Capacity, c.Nodes[1].Capacity, c.IgnoreLoad = 0, 0, true
+		}), "move 0: 0 → 1, move 1: 0 → 1", false},
 		{"one shared region more", idleShared(cluster(2, []int{0}, []int{0}, []int{1})), "", false},
 		{"a larger node owns more", with(idleShared(cluster(2, four...)), func(c *Cluster) { c.Nodes[0].Capacity = 3000 }), "move 0: 0 → 1", false},
 		{"a node of another store", with(idleShared(cluster(2, four...)), func(c *Cluster) { c.Nodes[1].SharedStore = 8 }), "", false},
