@@ -2,7 +2,6 @@ package heartbeat
 
 import (
 	"cmp"
-	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -54,7 +53,7 @@ func NewApplier() state.Applier {
 // every version does.
 func minVersionFor(info *metasrvpb.NodeInfo) uint32 {
 	switch {
-	case info.GetSharedStoreId() != 0, slices.Contains(info.GetAbilities(), metasrvpb.Ability_ABILITY_SHARED_STORAGE):
+	case info.GetSharedStoreId() != 0, info.GetSharedStoreLocation() != "":
 		return SharedStorageMinVersion
 	case info.GetEphemeral():
 		return assignedIDsMinVersion
@@ -151,10 +150,10 @@ func nextNodeRecord(record *storagepb.NodeRecord, cmd *storagepb.RegisterNode, v
 		fresh = record.Legacy || nonce == 0 || nonce != record.GetInfo().GetRegistrationNonce()
 	}
 	switch store, previousStore := cmd.Info.GetSharedStoreId(), record.Info.GetSharedStoreId(); {
-	case !fresh && store != previousStore:
+	case !fresh && store != previousStore && previousStore != 0: // a metasrv leader of an earlier release records no store
 		return nil, false, metasrv.InvalidArgument("node.shared_store_id", "must not change from %d to %d in one process", previousStore, store)
 	case store != 0 || previousStore != 0:
-		updateSharedStorageGeneration(next, record, fresh)
+		updateSharedStorageGeneration(next, record, fresh || store != previousStore)
 	case version >= leasesMinVersion:
 		updateStorageGeneration(next, record, version)
 	}

@@ -51,16 +51,17 @@ func updateSharedStorageGeneration(next, record *storagepb.NodeRecord, fresh boo
 	}
 }
 
-// validateSharedStore returns ErrInvalidArgument if a node with a shared store can't be fenced.
+// validateSharedStore returns ErrInvalidArgument if a node with a shared store can't be fenced. It
+// accepts the ability without a store, because earlier releases commit such registrations.
 func validateSharedStore(info *metasrvpb.NodeInfo) error {
-	isShared := info.GetSharedStoreId() != 0
-	switch {
-	case isShared != slices.Contains(info.GetAbilities(), metasrvpb.Ability_ABILITY_SHARED_STORAGE):
-		return metasrv.InvalidArgument("node.shared_store_id", "and ABILITY_SHARED_STORAGE must be set together")
-	case isShared && (!info.KeepsLeases || info.StorageUuid == "" || info.Group != ""):
-		return metasrv.InvalidArgument("node.shared_store_id", "needs keeps_leases and a storage_uuid, and no group")
+	if info.GetSharedStoreId() != 0 && (!hasSharedAbility(info) || !info.KeepsLeases || info.StorageUuid == "" || info.Group != "") {
+		return metasrv.InvalidArgument("node.shared_store_id", "needs ABILITY_SHARED_STORAGE, keeps_leases and a storage_uuid, and no group")
 	}
 	return nil
+}
+
+func hasSharedAbility(info *metasrvpb.NodeInfo) bool {
+	return slices.Contains(info.GetAbilities(), metasrvpb.Ability_ABILITY_SHARED_STORAGE)
 }
 
 // nextStorageGeneration returns the storage generation and history of a node that switches data

@@ -23,10 +23,8 @@ func (s *Session) register(ctx context.Context, arrived time.Time, req *metasrvp
 		return err
 	}
 	view, reported := s.cfg.Viewer.View(), cmd.Info
-	if reported.GetSharedStoreId() != 0 && view.ClusterVersion() < SharedStorageMinVersion {
-		return metasrv.ErrNotReady.With("datanodes with a shared store need cluster version %d, but the cluster has version %d. "+
-			"A new cluster reaches it by itself. In an older one, upgrade all members",
-			SharedStorageMinVersion, view.ClusterVersion())
+	if err := s.checkSharedStore(view, cmd, arrived); err != nil {
+		return err
 	}
 	cmd.Info = infoForVersion(reported, view.ClusterVersion())
 	id := metasrv.NodeID(cmd.GetPeer().GetId())
@@ -53,6 +51,30 @@ func (s *Session) register(ctx context.Context, arrived time.Time, req *metasrvp
 	s.record, s.encodedRecord = record, state.Encode(record)
 	s.claimAddress()
 	return nil
+}
+
+// checkSharedStore refuses a datanode whose shared store the cluster can't use.
+func (s *Session) checkSharedStore(view state.View, cmd *storagepb.RegisterNode, now time.Time) error {
+	store, location := cmd.Info.GetSharedStoreId(), cmd.Info.GetSharedStoreLocation()
+	switch {
+	case store == 0 && (location != "" || hasSharedAbility(cmd.Info)):
+		return metasrv.InvalidArgument("node.shared_store_id", "is 0, but the node names a location, or has ABILITY_SHARED_STORAGE")
+	case store != 0 && view.ClusterVersion() < SharedStorageMinVersion:
+		return metasrv.ErrNotReady.With("datanodes with a shared store need cluster version %d, but the cluster has version %d. "+
+			"A new cluster reaches it by itself. In an older one, upgrade all members", SharedStorageMinVersion, view.ClusterVersion())
+	case location == "" || s.stream != nil || !s.started:
+		return nil
+	}
+	nodes, err := s.cfg.Tracker.Nodes(view, now)
+	for _, n := range nodes {
+		info := n.Record.GetInfo()
+		runs := n.State == metasrvpb.NodeState_NODE_STATE_LIVE && n.Connected && uint64(n.ID) != cmd.GetPeer().GetId()
+		if other := info.GetSharedStoreLocation(); runs && info.GetSharedStoreId() == store && other != "" && other != location {
+			return metasrv.InvalidArgument("node.shared_store_location", "is %.200q, but node %d uses that store at %.200q. "+
+				"One is a copy, which lacks later writes. Give all datanodes the same location", location, n.ID, other)
+		}
+	}
+	return err
 }
 
 // registerCommand returns the REGISTER_NODE command for a heartbeat.

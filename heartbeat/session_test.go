@@ -68,6 +68,25 @@ func TestReconnectIsNotProposed(t *testing.T) {
 	}
 }
 
+func TestRegistrationsWithASharedStore(t *testing.T) {
+	on := func(node, store uint64, location string) *metasrvpb.HeartbeatRequest {
+		req := firstBeat(node, node)
+		req.Node.KeepsLeases, req.Node.StorageUuid, req.Node.SharedStoreId, req.Node.SharedStoreLocation = true, "s", store, location
+		req.Node.Abilities = []metasrvpb.Ability{metasrvpb.Ability_ABILITY_SHARED_STORAGE}
+		return req
+	}
+	c := newCluster(t)
+	for _, req := range []*metasrvpb.HeartbeatRequest{on(1, 7, "s3://a"), on(2, 7, "s3://a"), on(3, 8, "s3://b"), on(4, 7, "")} {
+		mustBeat(t, c.session(t), req)
+	}
+	for field, req := range map[string]*metasrvpb.HeartbeatRequest{"node.shared_store_location": on(5, 7, "s3://copy"), "node.shared_store_id": on(6, 0, "")} {
+		_, err := c.session(t).HandleBeat(t.Context(), req)
+		if e, ok := errors.AsType[*metasrv.Error](err); !ok || e.Field != field {
+			t.Errorf("%s: %v", field, err)
+		}
+	}
+}
+
 func TestRefusedBeats(t *testing.T) {
 	for _, c := range []struct {
 		name  string

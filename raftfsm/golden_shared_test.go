@@ -36,5 +36,9 @@ func goldenSharedStorage(g *goldenLog) {
 		purged, // no effect: the table is in use
 		cmd(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: goldenName("shared")}),
 		purged,
+		cmd(storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE, &storagepb.RegisterNode{ // as the leader of an earlier release commits it
+			Peer: &metasrvpb.Peer{Id: 193, Addr: "10.0.0.93:4001"},
+			Info: &metasrvpb.NodeInfo{KeepsLeases: true, StorageUuid: "s", Abilities: []metasrvpb.Ability{metasrvpb.Ability_ABILITY_SHARED_STORAGE}},
+		}),
 	)
 }
