@@ -22,7 +22,8 @@ func RestoredNode(v state.View, id metasrv.NodeID) (*storagepb.RestoredNode, err
 // It is true after a restore, until the node has listed its replicas and all of them are known.
 func MayHaveOrphans(v state.View, id metasrv.NodeID) bool {
 	record, _ := RestoredNode(v, id) // a corrupt record counts as missing
-	return state.RestoredAt(v) != 0 && (record == nil || record.MayHaveOrphans)
+	node, _ := heartbeat.Registration(v, id)
+	return state.RestoredAt(v) != 0 && (record == nil || record.MayHaveOrphans || record.SharedStoreId != uint64(node.SharedStore))
 }
 
 func putRestoredNode(tx state.Tx, record *storagepb.RestoredNode) {
@@ -61,7 +62,10 @@ func setMayHaveOrphans(tx state.Tx, nodes []uint64, mayHaveOrphans bool) error {
 		if err != nil {
 			return err
 		}
-		putRestoredNode(tx, &storagepb.RestoredNode{NodeId: id, MayHaveOrphans: mayHaveOrphans, WithoutLeases: earlier.GetWithoutLeases()})
+		node, _ := heartbeat.Registration(tx, metasrv.NodeID(id))
+		putRestoredNode(tx, &storagepb.RestoredNode{
+			NodeId: id, MayHaveOrphans: mayHaveOrphans, WithoutLeases: earlier.GetWithoutLeases(), SharedStoreId: uint64(node.SharedStore),
+		})
 	}
 	return nil
 }

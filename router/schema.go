@@ -31,6 +31,12 @@ func (a *applier) changeTable(tx state.Tx, cmd *storagepb.ChangeTable) (*storage
 	if errors.Is(err, metasrv.ErrNodeLacksAbility) && tx.ClusterVersion() >= catalog.LimitsMinVersion && catalog.ChangesOnlyLimits(cmd) {
 		return catalog.AlterOptions(tx, cmd) // datanodes get their shares without the schema
 	}
+	if errors.Is(err, metasrv.ErrNodeLacksAbility) && len(cmd.Changes) == 1 && cmd.Changes[0].GetRenameTable() != nil {
+		// The owners of a shared table get its name with a new epoch.
+		if change, _ := catalog.PlanChange(tx, cmd); change != nil && change.Table.SharedStoreId != 0 {
+			return a.renameTable(tx, &storagepb.RenameTable{Name: change.Table.Name, NewTableName: cmd.Changes[0].GetRenameTable().NewName})
+		}
+	}
 	return result, err
 }
 

@@ -93,6 +93,8 @@ func exampleProblems() map[string][]health.Problem {
 		"DiskSlow":                    {health.DiskSlow("m1", time.Second)},
 		"MembersOnLoopback":           {health.MembersOnLoopback([]string{"m1", "m2"}, "127.0.0.1:3002")},
 		"MembersMissing":              {health.MembersMissing(2, []string{"m2", "m3"}, true, false), health.MembersMissing(1, []string{"m2"}, true, true)},
+		"PurgesBlocked":               {health.PurgesBlocked(2, errors.New("table 1024: access denied"))},
+		"StoreNotListed":              {health.StoreNotListed("any datanode that reaches shared store 7")},
 		"PromotionPending":            {health.PromotionPending("m4")},
 		"NodeBreaksProtocol":          {health.NodeBreaksProtocol(1, "its report of region 1024/0 lacks role", 2)},
 		"NewerThanRestore":            {health.NewerThanRestore(1, 1024<<32)},

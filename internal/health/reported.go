@@ -297,7 +297,14 @@ func ImplausibleNodeStats(node metasrv.NodeID, example string, otherNodeCount in
 // PurgesBlocked describes dropped tables whose objects can't be deleted from their shared store.
 func PurgesBlocked(tables uint64, example error) Problem {
 	return notice("purge_blocked", "the objects of %s can't be deleted yet, such as of %v", plural(tables, "dropped table"), example).
-		run("Start a datanode of that store, and let it delete objects. Then wait", cmdAwaitCatchUp)
+		advise("If the store is gone for good, remove all its datanodes").
+		run("Otherwise start one, and let it delete objects. Then wait", cmdAwaitCatchUp)
+}
+
+// StoreNotListed describes a shared store that may have tables that a restored state lacks.
+func StoreNotListed(waitsFor string) Problem {
+	return notice("store_not_listed", "tables may still be missing after the restore, which waits for %s", waitsFor).
+		run("See what has come back", "metactl quarantine show")
 }
 
 // TableDropsBlocked describes dropped tables whose cleanup is blocked by datanodes that are down.

@@ -73,6 +73,9 @@ func (l *Loop) Plan(
 		if store, err = chooseStore(req, statuses, legacy); err != nil {
 			return nil, err
 		}
+		if err := checkStoreCompared(view, store, statuses); err != nil {
+			return nil, err
+		}
 		request := scheduler.Request{
 			Regions: len(regions), Rotation: l.placer.rotation.Add(1), AllowLegacy: legacy, SharedStore: store,
 			ReservedRCUs: perReplica.RCUs, ReservedWCUs: perReplica.WCUs, Abilities: requiredAbilities(view, req),
@@ -130,8 +133,23 @@ func chooseStore(req *metasrvpb.CreateRequest, statuses []heartbeat.NodeStatus, 
 	case 1:
 		return metasrv.StoreID(stores[0]), nil
 	}
-	return 0, metasrv.InvalidArgument("shared_store_id", "is missing, but the datanodes use several stores: %s. See which: metactl node get ID",
+	return 0, metasrv.InvalidArgument("shared_store_id", "is missing, but the datanodes use several stores: %s. See which: metactl node list",
 		strings.Trim(fmt.Sprint(stores), "[]"))
+}
+
+// checkStoreCompared returns ErrNotReady while a store may have tables that a restored state lacks.
+// A new table could take the name of one.
+func checkStoreCompared(view state.View, store metasrv.StoreID, statuses []heartbeat.NodeStatus) (err error) {
+	for _, s := range statuses {
+		if store == 0 || s.Record.GetInfo().GetSharedStoreId() != uint64(store) {
+			continue
+		}
+		if !router.MayHaveOrphans(view, s.ID) {
+			return nil
+		}
+		err = metasrv.ErrNotReady.With("the tables in shared store %d are still being restored: see metactl quarantine show", store)
+	}
+	return err
 }
 
 // replicaCountsFor returns the values of scheduler.Request.Replicas to try. A table with a minimum

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -43,6 +44,7 @@ type Loop struct {
 	namesReserved     chan struct{}
 	markNamesReserved func()
 	orphanedTables    atomic.Uint64
+	unlistedStores    atomic.Pointer[[]string]
 	// renamedTables caches the ids of the tables that were adopted under a different name.
 	// renamedCacheValid reports whether the cache is current.
 	renamedTables     atomic.Pointer[[]metasrv.TableID]
@@ -125,6 +127,9 @@ func (l *Loop) areTableNamesReserved() bool {
 // added to the restored catalog.
 func (l *Loop) OrphanedTableCount() uint64 { return l.orphanedTables.Load() }
 
+// UnlistedStores says for each shared store that may have further tables what it waits for.
+func (l *Loop) UnlistedStores() []string { return *cmp.Or(l.unlistedStores.Load(), new([]string)) }
+
 // reconcileOnce runs one reconciliation round, and reports whether anything has changed or is about
 // to. loss is nil unless an operator has accepted data loss.
 func (l *Loop) reconcileOnce(ctx context.Context, loss *acceptedLoss) (busy bool, err error) {
@@ -160,6 +165,7 @@ func (l *Loop) reconcileOnce(ctx context.Context, loss *acceptedLoss) (busy bool
 		busy, adopting = busy || len(f.nodesToAsk) > 0, adopting || f.awaitsSchema || f.missingFromState && f.state == stateWaiting
 	}
 	l.orphanedTables.Store(orphans)
+	l.unlistedStores.Store(new(cmp.Or(s, &inventoryScan{}).unlistedStores))
 	if _, err := l.proposeAll(ctx, []*storagepb.RestoreTables{nodes}); err != nil {
 		return false, err
 	}
@@ -190,7 +196,7 @@ func newRecordOrphansCommand(v state.View, listed map[metasrv.NodeID]heartbeat.I
 	cmd := &storagepb.RestoreTables{}
 	for _, id := range slices.Sorted(maps.Keys(listed)) {
 		switch restored, err := router.RestoredNode(v, id); {
-		case err != nil, storeOf(v, id) != 0, restored != nil && (listed[id].Empty || listed[id].Kept == restored.MayHaveOrphans):
+		case err != nil, storeOf(v, id) != 0, restored != nil && (listed[id].Empty || listed[id].Kept == router.MayHaveOrphans(v, id)):
 		case listed[id].Kept:
 			cmd.OrphanNodes = append(cmd.OrphanNodes, uint64(id))
 		default:

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -98,7 +99,7 @@ func (s *sharedScan) inspectKnownTable(id metasrv.TableID) (*tableInspection, er
 		f.waitsFor = s.describeWait(store)
 	case listed && definition == nil:
 		f.state, f.change = stateDropped, f.newChange(storagepb.RestoreAction_RESTORE_ACTION_SET_ASIDE)
-	case creating && listing.noDefinitions:
+	case creating && listing.lacksDefinition(id):
 		f.waitsFor, f.change = "its adoption", f.newChange(storagepb.RestoreAction_RESTORE_ACTION_PUBLISH)
 	case creating, len(waiting) == regions && s.isNewer(definition, table):
 		// This deletes nothing. The next round adopts the table again, if the store has it as committed.
@@ -110,15 +111,9 @@ func (s *sharedScan) inspectKnownTable(id metasrv.TableID) (*tableInspection, er
 	return f, nil
 }
 
-// wasCommitted reports whether a table may have rows. An owner stores the committed definition
-// before it opens a region.
-func wasCommitted(definition *metasrvpb.Table) bool {
-	return catalog.IsMaintained(definition.GetState())
-}
-
 // isNewer reports whether a store has a usable definition of table from after the backup.
 func (s *sharedScan) isNewer(definition *metasrvpb.Table, table *storagepb.TableRecord) bool {
-	if !wasCommitted(definition) || !catalog.ChangedAfterBackup(s.view, table, definition) {
+	if !catalog.IsMaintained(definition.GetState()) || !catalog.ChangedAfterBackup(s.view, table, definition) {
 		return false
 	}
 	_, why := checkDefinition(table.Id, definition)
@@ -202,7 +197,7 @@ func (s *sharedScan) inspectUnknownTable(store metasrv.StoreID, id metasrv.Table
 		return nil, err
 	}
 	outcome, err := router.Restored(s.view, id)
-	if err != nil || outcome.Discarded || !isOrphan(0) && id < catalog.NextTableID(s.view) || !wasCommitted(definition) && !listing.noDefinitions {
+	if err != nil || outcome.Discarded || !isOrphan(0) && id < catalog.NextTableID(s.view) || !listing.mayHaveRows(id) {
 		return nil, err
 	}
 	f := &tableInspection{id: id, name: definition.GetTableName(), state: stateWaiting, waitsFor: "its adoption", missingFromState: true}
@@ -214,6 +209,7 @@ func (s *sharedScan) inspectUnknownTable(store metasrv.StoreID, id metasrv.Table
 		return f, nil
 	}
 	count, why := checkDefinition(uint64(id), definition)
+	why = cmp.Or(listing.damaged[id], why)
 	if why == "" && (definition.SharedStoreId != uint64(store) || !s.isPlausibleTableID(id)) {
 		why = "its id or its store can't be used"
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/heartbeat"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -20,6 +21,8 @@ type storeListing struct {
 	// tables has the newest definition of each table, or nil if it has a tombstone. It is nil until
 	// the listing is complete, and immutable afterwards.
 	tables map[metasrv.TableID]*metasrvpb.Table
+	// damaged says why the definition of a table can't be read. tables has an empty one for it.
+	damaged map[metasrv.TableID]string
 	// noDefinitions is true if the datanodes store no catalog.
 	noDefinitions bool
 
@@ -27,6 +30,17 @@ type storeListing struct {
 	attempts int
 	err      error
 	retryAt  time.Time
+}
+
+// mayHaveRows reports whether a table may have been committed. An owner stores the committed
+// definition before it opens a region.
+func (l storeListing) mayHaveRows(id metasrv.TableID) bool {
+	return l.lacksDefinition(id) || catalog.IsMaintained(l.tables[id].GetState())
+}
+
+// lacksDefinition reports whether the store can't say what has become of a table.
+func (l storeListing) lacksDefinition(id metasrv.TableID) bool {
+	return l.noDefinitions || l.damaged[id] != ""
 }
 
 // storeListings has the listings of one term. It is safe for concurrent use.
@@ -64,7 +78,7 @@ func (s *storeListings) list(ctx context.Context, t *heartbeat.Tracker, store me
 
 // listStore reads all pages of the catalog of a node's store.
 func listStore(ctx context.Context, t *heartbeat.Tracker, node heartbeat.NodeStatus) (storeListing, error) {
-	listing, after := storeListing{tables: map[metasrv.TableID]*metasrvpb.Table{}}, uint64(0)
+	listing, after := storeListing{tables: map[metasrv.TableID]*metasrvpb.Table{}, damaged: map[metasrv.TableID]string{}}, uint64(0)
 	for {
 		task := &metasrvpb.StoreTask{Task: &metasrvpb.StoreTask_ListTables_{ListTables: &metasrvpb.StoreTask_ListTables{AfterTableId: after}}}
 		page, err := t.RunStoreTask(ctx, node, task)
@@ -75,7 +89,10 @@ func listStore(ctx context.Context, t *heartbeat.Tracker, node heartbeat.NodeSta
 			if table.GetTableId() <= after {
 				return listing, fmt.Errorf("node %d lists table %d after table %d", node.ID, table.GetTableId(), after)
 			}
-			listing.tables[metasrv.TableID(table.TableId)], after = table.Definition, table.TableId
+			id := metasrv.TableID(table.TableId)
+			if listing.tables[id], after = table.Definition, table.TableId; table.Damage != "" {
+				listing.tables[id], listing.damaged[id] = &metasrvpb.Table{}, table.Damage
+			}
 		}
 	}
 }

@@ -25,6 +25,8 @@ const (
 	maxRunningPurges = 16
 	// purgeRetryDelay follows a failed purge.
 	purgeRetryDelay = 5 * time.Second
+	// longPurge is the time after which a running purge is reported.
+	longPurge = 10 * time.Minute
 )
 
 // Purger has datanodes delete the objects of dropped tables in shared stores. A table's records
@@ -39,8 +41,9 @@ type Purger struct {
 }
 
 type purge struct {
-	running  bool
-	attempts int
+	// runningSince is zero between attempts.
+	runningSince time.Time
+	attempts     int
 	// err is the last failure.
 	err     error
 	retryAt time.Time
@@ -62,12 +65,16 @@ func (p *Purger) Run(ctx context.Context) {
 	}
 }
 
-// Blocked returns the number of tables whose last purge has failed, and one of the errors.
+// Blocked returns the number of tables whose purge has failed or takes long, and one of the errors.
 func (p *Purger) Blocked() (tables uint64, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, id := range slices.Sorted(maps.Keys(p.purges)) {
-		if failure := p.purges[id].err; failure != nil {
+		failure := p.purges[id].err
+		if since := p.purges[id].runningSince; !since.IsZero() && time.Since(since) > longPurge {
+			failure = fmt.Errorf("its purge has run for over %s", longPurge)
+		}
+		if failure != nil {
 			tables, err = tables+1, fmt.Errorf("table %d: %w", id, failure)
 		}
 	}
@@ -87,16 +94,23 @@ func (p *Purger) startPurges(ctx context.Context, running *sync.WaitGroup) (err 
 		return err
 	}
 	c := observed.New(p.term.View(), p.term.Tracker, nil, time.Now())
+	registered, err := registeredStores(c)
+	if err != nil {
+		return err
+	}
 	for _, id := range dropped {
-		if state := p.purges[id]; state.running || c.Now.Before(state.retryAt) || p.running == maxRunningPurges {
+		if state := p.purges[id]; !state.runningSince.IsZero() || c.Now.Before(state.retryAt) || p.running == maxRunningPurges {
 			continue
 		}
 		route, err := router.Route(c.View, id)
 		if err != nil {
 			return err
 		}
-		if route != nil && isClosed(c, route) {
-			p.start(ctx, running, id, c.StoreNodes(metasrv.StoreID(route.SharedStoreId)))
+		switch store := metasrv.StoreID(route.GetSharedStoreId()); {
+		case !registered[store]:
+			delete(p.purges, id) // the store is retired, unless a datanode brings it back
+		case isClosed(c, route):
+			p.start(ctx, running, id, c.StoreNodes(store))
 		}
 	}
 	return nil
@@ -110,7 +124,7 @@ func (p *Purger) start(ctx context.Context, running *sync.WaitGroup, id metasrv.
 		p.purges[id] = purge{err: errors.New("no datanode reaches its store")}
 		return
 	}
-	attempt.running, attempt.attempts = true, attempt.attempts+1
+	attempt.runningSince, attempt.attempts = time.Now(), attempt.attempts+1
 	p.purges[id] = attempt
 	p.running++
 	running.Go(func() {
@@ -148,6 +162,18 @@ func droppedSharedTables(v state.View) (ids []metasrv.TableID, err error) {
 		}
 	}
 	return ids, nil
+}
+
+// registeredStores returns the stores that have a datanode, running or not.
+func registeredStores(c *observed.Cluster) (map[metasrv.StoreID]bool, error) {
+	statuses, err := c.Nodes()
+	stores := map[metasrv.StoreID]bool{}
+	for _, s := range statuses {
+		if id := s.Record.GetInfo().GetSharedStoreId(); id != 0 {
+			stores[metasrv.StoreID(id)] = true
+		}
+	}
+	return stores, err
 }
 
 // isClosed reports whether each owner in route has closed its region, or has no lease. Otherwise it

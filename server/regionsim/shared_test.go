@@ -10,6 +10,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/catalog/schema"
 	"github.com/metasrv/metasrv/client/clienttest"
 	"github.com/metasrv/metasrv/internal/storetest"
 	"github.com/metasrv/metasrv/internal/suite"
@@ -419,7 +420,9 @@ func TestRestoreBringsSharedTablesBack(t *testing.T) {
 				c.awaitPurge(dropped)
 				c.sharedTable("dropped", 1)
 				c.sharedTable("old name", 3)
-				must(c.rename("old name", "after"))(c)
+				must(c.operator.Catalog().ChangeTable(c.ctx, &metasrvpb.ChangeTableRequest{
+					TableName: clienttest.TableName("old name"), Changes: []*metasrvpb.TableChange{schema.RenameTable("after")},
+				}))(c)
 				c.awaitSharedWrites()
 				old[0].kill()
 				old[1].kill()
@@ -431,14 +434,8 @@ func TestRestoreBringsSharedTablesBack(t *testing.T) {
 				}
 				c.joinShared(1)
 				c.awaitSharedWrites()
-				var names []string
 				c.confirm(false)
-				for _, table := range must(c.operator.Catalog().ListTables(c.ctx, &metasrvpb.ListTablesRequest{}))(c).Tables {
-					names = append(names, table.TableName.TableName)
-				}
-				if slices.Sort(names); !slices.Equal(names, []string{"after", "before", "dropped", "during"}) {
-					t.Errorf("the tables are %q: %s", names, c.restoreReport())
-				}
+				c.wantTables("after", "before", "dropped", "during")
 				time.Sleep(2 * time.Minute) // the deadline of a creation passes
 				c.awaitSharedWrites()
 			})
@@ -492,6 +489,98 @@ func TestRestoreKeepsTheNamesOfSharedTables(t *testing.T) {
 			t.Error("the retained table is gone")
 		}
 		c.awaitSharedWrites()
+	})
+}
+
+func (c *scenario) wantTables(want ...string) {
+	c.t.Helper()
+	var names []string
+	for _, table := range must(c.operator.Catalog().ListTables(c.ctx, &metasrvpb.ListTablesRequest{}))(c).Tables {
+		names = append(names, table.TableName.TableName)
+	}
+	if slices.Sort(names); !slices.Equal(names, want) {
+		c.t.Errorf("the tables are %q, want %q: %s", names, want, c.restoreReport())
+	}
+}
+
+func TestWrongStoreDoesNotEndARestore(t *testing.T) {
+	runScenario(t, 0, defaults, func(t *testing.T, c *scenario) {
+		n := c.joinShared(1)[0]
+		backup := c.backUp()
+		c.sharedTable("t", 1)
+		n.kill()
+		c.restoreFrom(backup)
+		for _, store := range []*storetest.Memory{{}, &c.shared.store} {
+			c.locked(func() { n.store = store })
+			n.start()
+			time.Sleep(waitLimit)
+			n.kill()
+		}
+		c.wantTables("t")
+	})
+}
+
+func TestNewTablesWaitForTheListOfTheirStore(t *testing.T) {
+	runScenario(t, 0, defaults, func(t *testing.T, c *scenario) {
+		n := c.joinShared(1)[0]
+		backup := c.backUp()
+		c.sharedTable("t", 1)
+		n.kill()
+		c.restoreFrom(backup)
+		time.Sleep(time.Minute)
+		n.gate.Hold(func(call storetest.Call) bool { return call.Op == storetest.List })
+		n.start()
+		c.awaitStatus("tables may still be missing after the restore")
+		if _, err := c.createSharedTable(sharedTable("t", 1)); !contains(fmt.Sprint(err), "still being restored") {
+			t.Errorf("a creation during the listing: %v", err)
+		}
+		n.gate.Release()
+		c.awaitSharedWrites()
+		c.eventually("a table is created, in a new session", func() bool {
+			_, err := c.createSharedTable(sharedTable("u", 1))
+			return err == nil
+		})
+		c.wantTables("t", "u")
+	})
+}
+
+func TestDamagedDefinitionHoldsNoOtherTableBack(t *testing.T) {
+	runScenario(t, 0, defaults, func(t *testing.T, c *scenario) {
+		c.joinShared(1)
+		known := c.sharedTable("known", 1)[0].id.Table()
+		backup := c.backUp()
+		c.sharedTable("intact", 1)
+		unknown := c.sharedTable("unknown", 1)[0].id.Table()
+		c.locked(func() { c.shared.dropped[unknown] = true }) // its clients get no route
+		for _, table := range []metasrv.TableID{known, unknown} {
+			key := slices.Max(c.shared.store.Keys(tablePrefixes(table)[1]))
+			if err := errors.Join(c.shared.store.Delete(c.ctx, []string{key}), c.shared.store.Create(c.ctx, key, []byte("damaged"))); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.restoreFrom(backup)
+		time.Sleep(waitLimit)
+		c.awaitSharedWrites()
+		if c.wantTables("intact", "known"); !contains(c.restoreReport(), "is damaged") {
+			t.Errorf("the report is %s", c.restoreReport())
+		}
+	})
+}
+
+func TestBlockedPurgeIsReportedUntilItsStoreIsRetired(t *testing.T) {
+	runScenario(t, 1, defaults, func(t *testing.T, c *scenario) {
+		n := c.joinShared(1)[0]
+		table := c.sharedTable("t", 1)[0].id.Table()
+		n.gate.Hold(func(call storetest.Call) bool { return call.Op == storetest.List })
+		if err := c.purgeShared(table); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(10 * time.Minute)
+		c.awaitStatus("its purge has run for over 10m")
+		n.kill()
+		time.Sleep(defaults.downAfter + interval)
+		c.run(removeNode(n.id, true, false))
+		c.awaitCleanStatus()
 	})
 }
 

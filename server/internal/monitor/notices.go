@@ -32,6 +32,9 @@ func (m *Monitor) Notices(now time.Time) (notices []health.Problem) {
 		if names := t.Restore.RenamedTableNames(m.member.View()); len(names) > 0 {
 			notices = append(notices, health.TablesRenamed(names))
 		}
+		if waits := t.Restore.UnlistedStores(); len(waits) > 0 {
+			notices = append(notices, health.StoreNotListed(slices.Min(waits)))
+		}
 		notices = append(notices, limitNotices(t.Limits.Tables(now))...)
 		if tables, example := t.Purger.Blocked(); tables > 0 {
 			notices = append(notices, health.PurgesBlocked(tables, example))
