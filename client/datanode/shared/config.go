@@ -58,10 +58,7 @@ func (c *Config) storeLocation() string {
 	if c.Store == nil {
 		return "service " + c.Service
 	}
-	if locator, ok := c.Store.(Locator); ok {
-		return strings.ToValidUTF8(locator.Location(), "?")
-	}
-	return ""
+	return strings.ToValidUTF8(locationOf(c.Store), "?")
 }
 
 // ServiceStoreID returns the store id of the nodes with the given Config.Service.

@@ -82,11 +82,10 @@ func joinOnce(ctx context.Context, store Store) (uint64, error) {
 
 // checkLocation returns ErrCopiedStore if a Locator is not where it was first used.
 func checkLocation(ctx context.Context, store Store) error {
-	locator, ok := store.(Locator)
-	if !ok {
+	here := locationOf(store)
+	if here == "" {
 		return nil
 	}
-	here := locator.Location()
 	if err := store.Create(ctx, locationKey, []byte(here+"\n")); !errors.Is(err, ErrExists) {
 		return err
 	}

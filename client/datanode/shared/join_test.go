@@ -46,7 +46,7 @@ func TestCopyOfAStoreIsRefusedUntilItIsConfirmed(t *testing.T) {
 	joinFolder := func(dir string) (uint64, error) {
 		store, err := shared.OpenFolder(dir)
 		must(t, err)
-		return join(t, shared.Config{Store: store})
+		return join(t, shared.Config{Store: shared.WithRetries(store)})
 	}
 	id, err := joinFolder(original)
 	must(t, errors.Join(err, os.CopyFS(copied, os.DirFS(original)), os.Symlink(original, link)))

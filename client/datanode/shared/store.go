@@ -38,6 +38,14 @@ type Locator interface {
 	Location() string
 }
 
+// locationOf returns "" for a Store that is no Locator.
+func locationOf(store Store) string {
+	if locator, ok := store.(Locator); ok {
+		return locator.Location()
+	}
+	return ""
+}
+
 // Object is an entry of Store.List.
 type Object struct {
 	Key string

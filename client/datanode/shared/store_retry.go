@@ -35,6 +35,8 @@ func WithRetries(store Store) Store {
 
 type retryingStore struct{ store Store }
 
+func (r retryingStore) Location() string { return locationOf(r.store) }
+
 func (r retryingStore) Create(ctx context.Context, key string, data []byte) error {
 	return retryStoreCall(ctx, func(ctx context.Context) error { return r.store.Create(ctx, key, data) })
 }
