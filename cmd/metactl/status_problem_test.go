@@ -183,7 +183,7 @@ func TestEachProblemHasARemedy(t *testing.T) {
 	ofWholeCluster := []string{
 		"BackupOverdue", "CAExpires", "FailoverPaused", "HeartbeatsSlowedDown", "LeaderBehind", "LeaderUnreachable", "LeaseTooShortForLeaderChange",
 		"MemberListUnavailable", "MemberStarting", "NoLeader", "Quarantined", "RestoredTokensUnconfirmed", "SchedulerPaused", "StatesDiverged",
-		"StatsUnavailable", "TLSPreventsElection", "TablesOrphaned", "ZoneLossStopsFailover", "DatanodesOfOtherCluster",
+		"StatsUnavailable", "TLSPreventsElection", "TablesOrphaned", "ZoneLossStopsFailover", "DatanodesOfOtherCluster", "PurgesBlocked", "StoreNotListed",
 	}
 	examples := exampleProblems()
 	for _, name := range kindsOfProblems(t) {

@@ -304,7 +304,8 @@ func PurgesBlocked(tables uint64, example error) Problem {
 // StoreNotListed describes a shared store that may have tables that a restored state lacks.
 func StoreNotListed(waitsFor string) Problem {
 	return notice("store_not_listed", "tables may still be missing after the restore, which waits for %s", waitsFor).
-		run("See what has come back", "metactl quarantine show")
+		inspect("See what has come back", "metactl quarantine show").
+		run("Start a datanode of that store if none runs. Then wait", cmdAwaitCatchUp)
 }
 
 // TableDropsBlocked describes dropped tables whose cleanup is blocked by datanodes that are down.

@@ -78,7 +78,7 @@ func (s *surveyor) poolOf(of selector) *pool {
 	return p
 }
 
-// classOf returns the class of the tables with these rules, abilities, store and replication factor.
+// classOf returns the class of tables with these rules, abilities, store and replication factor.
 func (s *surveyor) classOf(rules []int, abilities metasrvpb.AbilitySet, store metasrv.StoreID, factor int) *tableClass {
 	key := fmt.Sprint(rules, uint64(abilities), store, factor)
 	if s.classes[key] == nil {

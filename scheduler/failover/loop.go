@@ -165,7 +165,8 @@ func (f *Loop) updateIndex(ctx context.Context, needed bool) error {
 }
 
 // failOverAndRepair replaces the region leaders on the given failed nodes and runs repair. While
-// failover is halted, only shared regions are opened again on their own nodes. more reports that the round's time budget ran out with work remaining.
+// failover is halted, only shared regions are opened again on their own nodes. more reports that
+// the round's time budget ran out with work remaining.
 func (f *Loop) failOverAndRepair(ctx context.Context, p *planner, due []metasrv.NodeID) (more bool, err error) {
 	halt, err := f.updateHalt(p)
 	if err != nil {

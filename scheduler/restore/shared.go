@@ -102,7 +102,7 @@ func (s *sharedScan) inspectKnownTable(id metasrv.TableID) (*tableInspection, er
 	case creating && listing.lacksDefinition(id):
 		f.waitsFor, f.change = "its adoption", f.newChange(storagepb.RestoreAction_RESTORE_ACTION_PUBLISH)
 	case creating, len(waiting) == regions && s.isNewer(definition, table):
-		// This deletes nothing. The next round adopts the table again, if the store has it as committed.
+		// This deletes nothing. The next round adopts the table again, if it was committed.
 		f.waitsFor, f.change, f.awaitsSchema = "its newest definition", f.newChange(storagepb.RestoreAction_RESTORE_ACTION_SET_ASIDE), true
 	default:
 		f.waitsFor = fmt.Sprintf("a datanode of shared store %d that takes regions", store)

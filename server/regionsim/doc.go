@@ -20,9 +20,9 @@
 //
 // Two in three schedules also have zones, and events of the kinds rules, reserve, wrong-reports and
 // overload. These events come from their own random stream, and are numbered from 100.
-// Most schedules alter tables in the same way, from 300. Half of them have tables in a shared store,
-// with the events from 400. Those check that each opening of a region finds all acknowledged writes,
-// and that only a garbage collection or the purge of a dropped table deletes objects.
+// Most schedules alter tables in the same way, from 300. Half of them have tables in a shared
+// store, with the events from 400. Those check that each opening finds all acknowledged writes, and
+// that only a garbage collection or the purge of a dropped table deletes objects.
 //
 // One in eight schedules runs with TLS and roles, and changes its CA every minute.
 //
