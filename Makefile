@@ -549,10 +549,6 @@ bench-quick: bench-tools ## Show in a minute or two that the comparison works; i
 bench-go: ## Run each benchmark of Go once, to show that it works
 	@$(call each-module,$(GO) test -p 1 -timeout 45m -run '^$$' -bench . -benchtime 1x $(PACKAGES))
 
-.PHONY: bench-codecs
-bench-codecs: ## Compare the hand-written codecs with vtprotobuf and package proto
-	internal/codecbench/run -rounds $(or $(CODEC_ROUNDS),7)
-
 .PHONY: docs
 docs: ## Generate the tables of flags and metrics in docs/reference.md
 	$(GO) test ./cmd/metasrv -run '^TestReference$$' -update
