@@ -198,7 +198,7 @@ linters:
         disk:
           list-mode: lax
           files: ["${config-path}/raftfsm/{disk,boltfile,internal/broken,internal/disktest}/**"]
-          allow: [github.com/metasrv/metasrv/raftfsm/disk, github.com/metasrv/metasrv/internal/seed]
+          allow: [github.com/metasrv/metasrv/raftfsm/disk, github.com/metasrv/metasrv/internal/devtools/seed]
           deny: *own
         raftfsm-clock:
           list-mode: lax
@@ -238,7 +238,7 @@ linters:
             - github.com/metasrv/metasrv/raftfsm/boltfile
             - github.com/metasrv/metasrv/raftfsm/internal/broken
             - github.com/metasrv/metasrv/raftfsm/internal/disktest
-            - github.com/metasrv/metasrv/internal/seed
+            - github.com/metasrv/metasrv/internal/devtools/seed
           deny: *own
         peernet:
           list-mode: lax
@@ -310,7 +310,7 @@ linters:
         partition:
           list-mode: lax
           files: ["${config-path}/router/partition/**"]
-          allow: [github.com/metasrv/metasrv/proto/metasrv/v1, github.com/metasrv/metasrv/router/partition, github.com/metasrv/metasrv/internal/seed]
+          allow: [github.com/metasrv/metasrv/proto/metasrv/v1, github.com/metasrv/metasrv/router/partition, github.com/metasrv/metasrv/internal/devtools/seed]
           deny: *own
         scheduler:
           list-mode: lax

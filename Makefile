@@ -14,10 +14,10 @@ GO ?= go
 TEST_TIMEOUT ?= 15m
 TESTFLAGS ?=
 PACKAGES ?= ./...
-# $(call go-test,flags of internal/ci,flags of go test) runs tests of all modules, and names those
+# $(call go-test,flags of internal/devtools/ci,flags of go test) runs tests of all modules, and names those
 # that were skipped. Many tests wait for timers and disks, so more of them run at a time than there
 # are processors. make lint runs go vet.
-go-test = $(GO) run ./internal/ci test -modules '$(MODULES)' -packages '$(PACKAGES)' $(1) -- \
+go-test = $(GO) run ./internal/devtools/ci test -modules '$(MODULES)' -packages '$(PACKAGES)' $(1) -- \
   -timeout $(TEST_TIMEOUT) -p $$((2 * $$(getconf _NPROCESSORS_ONLN))) -parallel 8 -vet=off $(2) $(TESTFLAGS)
 # $(list-changes) writes the files of the current change to $(CHANGES).
 CHANGES = $(BIN)/changed.txt
@@ -63,7 +63,7 @@ build: ## Build bin/metasrv, bin/metactl and bin/tsdb
 controller: ## Build bin/metasrv-controller, the controller of the Helm chart
 	$(GO) build -C deploy/controller -o $(BIN)/metasrv-controller .
 
-# $(call list-libraries,module,programs) prints the input of internal/notices.
+# $(call list-libraries,module,programs) prints the input of internal/devtools/notices.
 list-libraries = CGO_ENABLED=0 GOOS=linux $(GO) list -C $(1) -deps -json=Dir,ImportPath,Module,EmbedFiles $(2)
 
 .PHONY: licences
@@ -71,7 +71,7 @@ licences: ## Write the licences of metasrv and of the libraries in its programs 
 	mkdir -p $(BIN)/licences
 	cp LICENSE $(BIN)/licences/
 	$(call list-libraries,.,./cmd/metasrv ./cmd/metactl) |
-	  GOOS= GOARCH= $(GO) run ./internal/notices > $(BIN)/licences/THIRD-PARTY-NOTICES
+	  GOOS= GOARCH= $(GO) run ./internal/devtools/notices > $(BIN)/licences/THIRD-PARTY-NOTICES
 
 # Programs that run on every Linux, also where there is no other file.
 .PHONY: static
@@ -117,7 +117,7 @@ image-licences:
 	mkdir -p $(BIN)/image-licences
 	cp LICENSE $(BIN)/image-licences/
 	{ $(call list-libraries,.,./cmd/metasrv ./cmd/metactl) && $(call list-libraries,deploy/controller,.); } |
-	  GOOS= GOARCH= $(GO) run ./internal/notices > $(BIN)/image-licences/THIRD-PARTY-NOTICES
+	  GOOS= GOARCH= $(GO) run ./internal/devtools/notices > $(BIN)/image-licences/THIRD-PARTY-NOTICES
 
 .PHONY: image-files
 image-files: static image-licences
@@ -141,7 +141,7 @@ example-image: ## Build the image EXAMPLE_IMAGE (metasrv-tsdb:dev) of the exampl
 	@files=$(BIN)/example-image
 	CGO_ENABLED=0 GOOS=linux $(GO) build -C examples/tsdb -trimpath -ldflags "-s -w $(EXAMPLE_SOURCE)" -o $$files/ ./cmd/tsdb
 	cp LICENSE $$files/
-	$(call list-libraries,examples/tsdb,./cmd/tsdb) | GOOS= GOARCH= $(GO) run ./internal/notices > $$files/THIRD-PARTY-NOTICES
+	$(call list-libraries,examples/tsdb,./cmd/tsdb) | GOOS= GOARCH= $(GO) run ./internal/devtools/notices > $$files/THIRD-PARTY-NOTICES
 	for engine in docker podman buildah; do
 	  if $$engine info > /dev/null 2>&1; then exec $$engine build --file deploy/docker/example.Dockerfile --tag '$(EXAMPLE_IMAGE)' $$files; fi
 	done
@@ -293,16 +293,16 @@ broken-members:
 broken-regions:
 	@$(NEW_SEED)
 	BROKEN=1 $(GO) test -count=1 -v -vet=off -timeout 0 -run '^TestChecksDetectFaults$$' ./server/regionsim
-	$(GO) run ./internal/fences -random
+	$(GO) run ./internal/devtools/fences -random
 
 .PHONY: fences
 fences: ## Remove each guard that keeps a region to one writer, and check that its test fails
-	$(GO) run ./internal/fences
+	$(GO) run ./internal/devtools/fences
 
 .PHONY: fences-sample
 fences-sample: ## Run make fences for the guards that are nearest to the current change
 	@$(list-changes)
-	$(GO) run ./internal/fences -changed $(CHANGES)
+	$(GO) run ./internal/devtools/fences -changed $(CHANGES)
 
 .PHONY: soak
 soak: ## Disturb real processes for DURATION (such as 1h) from SEED, and check what their clients saw
@@ -367,12 +367,12 @@ bench-shared-storage: ## Measure the latency of a write on an S3 server, and its
 	$(SHARED_STORAGE) -run '^$$' -bench SharedWrite -benchtime 1x -count $(ROUNDS)
 
 MINIO ?= minio
-SHARED_STORAGE = $(GO) test -count=1 -v -timeout 30m ./internal/kithistory -minio $(MINIO) -metasrv $(BIN)/metasrv -program $(BIN)/kv -compare-and-set=false
+SHARED_STORAGE = $(GO) test -count=1 -v -timeout 30m ./internal/devtools/kithistory -minio $(MINIO) -metasrv $(BIN)/metasrv -program $(BIN)/kv -compare-and-set=false
 
 define KIT_HISTORY
 private='unshare --mount --propagation private'
 $$private true 2> /dev/null || private=
-$(GO) test -count=1 -v -timeout 0 -exec "$$private" ./internal/kithistory -run '^TestKitHistory$$' \
+$(GO) test -count=1 -v -timeout 0 -exec "$$private" ./internal/devtools/kithistory -run '^TestKitHistory$$' \
   -metasrv $(BIN)/metasrv -duration $(DURATION) -only '$(ONLY)'
 endef
 
@@ -614,7 +614,7 @@ released: ## Write the descriptors of the released protocols, with which tests c
 	for commit in $(RELEASED); do
 	  git archive --output "$$tmp/proto.tar" "$$commit:proto"
 	  (cd proto && $(BUF) build "$$tmp/proto.tar" --path metasrv/storage --exclude-source-info --as-file-descriptor-set \
-	    --output "$(CURDIR)/internal/released/$$commit.binpb")
+	    --output "$(CURDIR)/internal/devtools/released/$$commit.binpb")
 	done
 
 # .ci/changed says where the current change begins.

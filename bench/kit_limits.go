@@ -14,7 +14,7 @@ import (
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/datanode/replicated"
 	"github.com/metasrv/metasrv/client/frontend"
-	"github.com/metasrv/metasrv/internal/kitcluster"
+	"github.com/metasrv/metasrv/internal/devtools/kitcluster"
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 

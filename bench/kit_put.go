@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/metasrv/metasrv/internal/kitcluster"
+	"github.com/metasrv/metasrv/internal/devtools/kitcluster"
 	"github.com/metasrv/metasrv/internal/loadgen"
 	"github.com/metasrv/metasrv/internal/proc"
 )

@@ -18,7 +18,7 @@ import (
 	"google.golang.org/protobuf/testing/protocmp"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/internal/seed"
+	"github.com/metasrv/metasrv/internal/devtools/seed"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 

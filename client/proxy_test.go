@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	"github.com/metasrv/metasrv/internal/ports"
-	"github.com/metasrv/metasrv/internal/suite"
 )
 
 // proxiedVar is set in the environment of a process that also has a proxy there. It has the address

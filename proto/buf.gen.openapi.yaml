@@ -1,5 +1,5 @@
 version: v2
 plugins:
-  - local: [go, run, ../internal/openapi]
+  - local: [go, run, ../internal/devtools/openapi]
     out: .
     strategy: all

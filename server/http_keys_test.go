@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/devtools/suite"
+	"github.com/metasrv/metasrv/internal/devtools/testwait"
 	"github.com/metasrv/metasrv/internal/ports"
-	"github.com/metasrv/metasrv/internal/suite"
-	"github.com/metasrv/metasrv/internal/testwait"
 )
 
 func TestHTTPKeyRanges(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	"github.com/metasrv/metasrv/internal/loadgen"
-	"github.com/metasrv/metasrv/internal/suite"
 )
 
 // runBench runs one measurement against a fake cluster.

@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/metasrv/metasrv/auth"
+	"github.com/metasrv/metasrv/internal/devtools/testwait"
 	"github.com/metasrv/metasrv/internal/rpcspec"
-	"github.com/metasrv/metasrv/internal/testwait"
 )
 
 // A command accepts --reason, --yes and --wait exactly if it makes an audited call, and each such

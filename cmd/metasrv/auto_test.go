@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/metasrv/metasrv/internal/suite"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 )
 
 // The process goes on after its restore, and doesn't tell systemd that it stops.

@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/metasrv/metasrv/internal/suite"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 )
 
 // The health check of the image succeeds while the process runs, also without a majority. It finds

@@ -12,7 +12,7 @@ import (
 
 	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/certs/certstest"
-	"github.com/metasrv/metasrv/internal/suite"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 )
 
 // SIGHUP changes the log level, limits and certificates. The command line wins over the file, and a

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/metasrv/metasrv/internal/suite"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 )
 
 // systemd learns that a member has started, that it is alive, and that it stops.

@@ -18,10 +18,10 @@ import (
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/datanode/replicated"
 	"github.com/metasrv/metasrv/client/frontend"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
+	"github.com/metasrv/metasrv/internal/devtools/testwait"
 	"github.com/metasrv/metasrv/internal/ports"
 	"github.com/metasrv/metasrv/internal/proc"
-	"github.com/metasrv/metasrv/internal/suite"
-	"github.com/metasrv/metasrv/internal/testwait"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	"github.com/metasrv/metasrv/internal/ports"
-	"github.com/metasrv/metasrv/internal/suite"
 )
 
 const mainGuide, sharedGuide = "../../docs/building-a-database.md", "../../docs/shared-storage.md"

@@ -12,8 +12,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	"github.com/metasrv/metasrv/internal/ports"
-	"github.com/metasrv/metasrv/internal/suite"
 )
 
 func must(t *testing.T, err error) {

@@ -7,7 +7,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/metasrv/metasrv/heartbeat/phi"
-	"github.com/metasrv/metasrv/internal/seed/property"
+	"github.com/metasrv/metasrv/internal/devtools/seed/property"
 )
 
 const minDeviation = 50 * time.Millisecond

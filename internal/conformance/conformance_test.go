@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/metasrv/metasrv/internal/suite"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 )
 
 func scenarioNamed(all []Scenario, name string) Scenario {

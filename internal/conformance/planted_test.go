@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/metasrv/metasrv/internal/mutation"
-	"github.com/metasrv/metasrv/internal/suite"
+	"github.com/metasrv/metasrv/internal/devtools/mutation"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 )
 
 var (

@@ -16,7 +16,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/metasrv/metasrv/internal/suite"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 )
 
 // limitedEnv is the variable for the process that TestLimitOfMemoryIsKept starts. It names the file

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/metasrv/metasrv/internal/seed"
+	"github.com/metasrv/metasrv/internal/devtools/seed"
 )
 
 func TestQuantileRoundsTheRankUp(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/client/datanode/shared"
-	"github.com/metasrv/metasrv/internal/storetest"
+	"github.com/metasrv/metasrv/internal/devtools/storetest"
 )
 
 func must(t *testing.T, errs ...error) {

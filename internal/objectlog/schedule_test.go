@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/client/datanode/shared"
-	"github.com/metasrv/metasrv/internal/seed"
-	"github.com/metasrv/metasrv/internal/storetest"
+	"github.com/metasrv/metasrv/internal/devtools/seed"
+	"github.com/metasrv/metasrv/internal/devtools/storetest"
 )
 
 const testPrefix = "1/2/3/"

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/metasrv/metasrv/internal/suite"
-	"github.com/metasrv/metasrv/internal/testwait"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
+	"github.com/metasrv/metasrv/internal/devtools/testwait"
 )
 
 // TestFillDisk checks that a process can't write to files while its disk is full. Its output must

@@ -7,7 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
-	"github.com/metasrv/metasrv/internal/seed/property"
+	"github.com/metasrv/metasrv/internal/devtools/seed/property"
 )
 
 // If a command writes a key several times, there is one change: from the value before the first

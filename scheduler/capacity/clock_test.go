@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/metasrv/metasrv/internal/suite"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/decision"

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/internal/suite"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/config"
-	"github.com/metasrv/metasrv/internal/seed"
+	"github.com/metasrv/metasrv/internal/devtools/seed"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/scheduler/internal/clustertest"

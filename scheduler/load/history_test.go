@@ -9,7 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/metasrv/metasrv/internal/seed/property"
+	"github.com/metasrv/metasrv/internal/devtools/seed/property"
 )
 
 const day = 24 * hour

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/metasrv/metasrv/internal/suite"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 )
 
 // twoTiers has 4 nodes and 12 spares in each of the tiers hot and cold. The cold tier is at 5 %.

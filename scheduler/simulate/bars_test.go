@@ -8,8 +8,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/metasrv/metasrv/internal/seed"
-	"github.com/metasrv/metasrv/internal/suite"
+	"github.com/metasrv/metasrv/internal/devtools/seed"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 )
 
 func balanced(s *Scenario) *Result { return PlayProduction(s) }

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/metasrv/metasrv/internal/suite"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	"github.com/metasrv/metasrv/scheduler/balance"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/metasrv/metasrv/internal/suite"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 )
 
 // The disk of the only spare datanode is read-only for a long time. Meanwhile the datanode fails to

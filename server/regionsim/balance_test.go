@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/metasrv/metasrv/internal/suite"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/metasrv/metasrv/internal/seed"
+	"github.com/metasrv/metasrv/internal/devtools/seed"
 )
 
 // detectionSchedules is the number of schedules in which a broken datanode must be detected.

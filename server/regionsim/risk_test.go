@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	"github.com/metasrv/metasrv/internal/health"
-	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/metasrv/metasrv/internal/storetest"
+	"github.com/metasrv/metasrv/internal/devtools/storetest"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 

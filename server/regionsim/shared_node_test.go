@@ -17,8 +17,8 @@ import (
 	"github.com/metasrv/metasrv/client"
 	kit "github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/shared"
+	"github.com/metasrv/metasrv/internal/devtools/storetest"
 	"github.com/metasrv/metasrv/internal/objectlog"
-	"github.com/metasrv/metasrv/internal/storetest"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/memnet"
 )

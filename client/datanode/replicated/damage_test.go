@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
-	"github.com/metasrv/metasrv/internal/suite"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 

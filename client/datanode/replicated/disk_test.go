@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/client/datanode"
-	"github.com/metasrv/metasrv/internal/suite"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 )
 
 // Reading the rows takes half a minute here, as for a large region.

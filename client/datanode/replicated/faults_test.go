@@ -18,7 +18,7 @@ import (
 
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/frontend"
-	"github.com/metasrv/metasrv/internal/testwait"
+	"github.com/metasrv/metasrv/internal/devtools/testwait"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )

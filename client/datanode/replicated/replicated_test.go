@@ -15,8 +15,8 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/frontend"
-	"github.com/metasrv/metasrv/internal/seed"
-	"github.com/metasrv/metasrv/internal/suite"
+	"github.com/metasrv/metasrv/internal/devtools/seed"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 

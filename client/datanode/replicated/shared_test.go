@@ -13,7 +13,7 @@ import (
 
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/frontend"
-	"github.com/metasrv/metasrv/internal/storetest"
+	"github.com/metasrv/metasrv/internal/devtools/storetest"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 

@@ -21,8 +21,8 @@ import (
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/nodetls"
 	"github.com/metasrv/metasrv/client/frontend"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	"github.com/metasrv/metasrv/internal/ports"
-	"github.com/metasrv/metasrv/internal/suite"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	"github.com/metasrv/metasrv/server"
 )

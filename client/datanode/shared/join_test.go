@@ -14,7 +14,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/datanode/shared"
-	"github.com/metasrv/metasrv/internal/storetest"
+	"github.com/metasrv/metasrv/internal/devtools/storetest"
 	"github.com/metasrv/metasrv/raftfsm/memnet"
 )
 

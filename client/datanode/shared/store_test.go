@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/client/datanode/shared"
-	"github.com/metasrv/metasrv/internal/storetest"
+	"github.com/metasrv/metasrv/internal/devtools/storetest"
 )
 
 func TestStoresKeepTheContract(t *testing.T) {

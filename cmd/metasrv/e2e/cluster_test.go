@@ -16,9 +16,9 @@ import (
 
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/clienttest"
+	"github.com/metasrv/metasrv/internal/devtools/testwait"
 	"github.com/metasrv/metasrv/internal/ports"
 	"github.com/metasrv/metasrv/internal/proc"
-	"github.com/metasrv/metasrv/internal/testwait"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 

@@ -14,7 +14,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/clienttest"
-	"github.com/metasrv/metasrv/internal/seed"
+	"github.com/metasrv/metasrv/internal/devtools/seed"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 

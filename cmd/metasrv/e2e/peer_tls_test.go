@@ -15,7 +15,7 @@ import (
 	"github.com/metasrv/metasrv/certs/certstest"
 	"github.com/metasrv/metasrv/certs/rpc"
 	"github.com/metasrv/metasrv/client"
-	"github.com/metasrv/metasrv/internal/suite"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 

@@ -20,9 +20,9 @@ import (
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/cmd/metasrv/internal/linear"
 	"github.com/metasrv/metasrv/cmd/metasrv/internal/workload"
+	"github.com/metasrv/metasrv/internal/devtools/seed"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	"github.com/metasrv/metasrv/internal/links"
-	"github.com/metasrv/metasrv/internal/seed"
-	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
 )

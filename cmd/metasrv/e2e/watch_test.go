@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/client"
-	"github.com/metasrv/metasrv/internal/seed"
+	"github.com/metasrv/metasrv/internal/devtools/seed"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/metasrv/metasrv/cmd/metasrv/internal/linear"
-	"github.com/metasrv/metasrv/internal/seed"
+	"github.com/metasrv/metasrv/internal/devtools/seed"
 )
 
 // maxSchedulesPerFault is the number of schedules within which each fault must be found. Only

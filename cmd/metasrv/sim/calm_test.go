@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/client"
-	"github.com/metasrv/metasrv/internal/seed"
+	"github.com/metasrv/metasrv/internal/devtools/seed"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/logstore"

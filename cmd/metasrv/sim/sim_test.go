@@ -17,8 +17,8 @@ import (
 	"github.com/metasrv/metasrv/client/clienttest"
 	"github.com/metasrv/metasrv/cmd/metasrv/internal/linear"
 	"github.com/metasrv/metasrv/cmd/metasrv/internal/workload"
-	"github.com/metasrv/metasrv/internal/seed"
-	"github.com/metasrv/metasrv/internal/suite"
+	"github.com/metasrv/metasrv/internal/devtools/seed"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 )
 
 func TestMain(m *testing.M) {

@@ -12,9 +12,9 @@ import (
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	"github.com/metasrv/metasrv/internal/links"
 	"github.com/metasrv/metasrv/internal/proc"
-	"github.com/metasrv/metasrv/internal/suite"
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"

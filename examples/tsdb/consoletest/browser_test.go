@@ -13,7 +13,7 @@ import (
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 
-	"github.com/metasrv/metasrv/internal/testwait"
+	"github.com/metasrv/metasrv/internal/devtools/testwait"
 )
 
 // waitLimit is generous: only a failing test waits so long.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/metasrv/metasrv/client/clienttest"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
-	"github.com/metasrv/metasrv/internal/suite"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 )
 
 var (

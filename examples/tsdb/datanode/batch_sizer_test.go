@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/metasrv/metasrv/internal/seed"
+	"github.com/metasrv/metasrv/internal/devtools/seed"
 )
 
 // TestPartsTakeAboutTheirTime checks that the size of the parts adapts until a part takes about

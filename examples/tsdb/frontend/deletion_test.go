@@ -12,7 +12,7 @@ import (
 	"github.com/metasrv/metasrv/catalog/schema"
 	"github.com/metasrv/metasrv/client/clienttest"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
-	"github.com/metasrv/metasrv/internal/suite"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router/partition"
 )

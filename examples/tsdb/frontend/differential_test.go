@@ -16,8 +16,8 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/expr"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/sqltest"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/mariadb"
-	"github.com/metasrv/metasrv/internal/seed"
-	"github.com/metasrv/metasrv/internal/suite"
+	"github.com/metasrv/metasrv/internal/devtools/seed"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 )
 
 var (

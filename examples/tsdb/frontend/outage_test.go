@@ -10,7 +10,7 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
-	"github.com/metasrv/metasrv/internal/suite"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/metasrv/metasrv/internal/seed"
-	"github.com/metasrv/metasrv/internal/suite"
+	"github.com/metasrv/metasrv/internal/devtools/seed"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 )
 
 // pushdownSystem has the table m, and connections with and without the pushdown.

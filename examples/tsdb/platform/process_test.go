@@ -23,9 +23,9 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/datanode"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
+	"github.com/metasrv/metasrv/internal/devtools/testwait"
 	"github.com/metasrv/metasrv/internal/ports"
-	"github.com/metasrv/metasrv/internal/suite"
-	"github.com/metasrv/metasrv/internal/testwait"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/metasrv/metasrv/internal/suite"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 )
 
 // An exited datanode is restarted, with retries. A datanode that an operator has removed is not

@@ -13,7 +13,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
-	"github.com/metasrv/metasrv/internal/testwait"
+	"github.com/metasrv/metasrv/internal/devtools/testwait"
 )
 
 var (

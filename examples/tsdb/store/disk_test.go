@@ -8,7 +8,7 @@ import (
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/fulldisk"
 	"github.com/metasrv/metasrv/examples/tsdb/store"
-	"github.com/metasrv/metasrv/internal/suite"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 )
 
 func TestFullDisk(t *testing.T) {

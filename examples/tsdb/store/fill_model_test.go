@@ -14,8 +14,8 @@ import (
 	kit "github.com/metasrv/metasrv/client/datanode"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	"github.com/metasrv/metasrv/examples/tsdb/store"
-	"github.com/metasrv/metasrv/internal/seed"
-	"github.com/metasrv/metasrv/internal/suite"
+	"github.com/metasrv/metasrv/internal/devtools/seed"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router/partition"
 )

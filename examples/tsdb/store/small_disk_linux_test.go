@@ -10,7 +10,7 @@ import (
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/fulldisk"
 	"github.com/metasrv/metasrv/examples/tsdb/store"
-	"github.com/metasrv/metasrv/internal/suite"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 )
 
 // TestCreateOnASmallDisk checks that Create makes a complete replica or none if the disk is almost

@@ -10,7 +10,7 @@ import (
 
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	"github.com/metasrv/metasrv/examples/tsdb/store"
-	"github.com/metasrv/metasrv/internal/seed"
+	"github.com/metasrv/metasrv/internal/devtools/seed"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 

@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/metasrv/metasrv/internal/seed"
+	"github.com/metasrv/metasrv/internal/devtools/seed"
 	"github.com/metasrv/metasrv/raftfsm/disk"
 )
 

@@ -11,8 +11,8 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/metasrv/metasrv/internal/seed"
-	"github.com/metasrv/metasrv/internal/seed/property"
+	"github.com/metasrv/metasrv/internal/devtools/seed"
+	"github.com/metasrv/metasrv/internal/devtools/seed/property"
 )
 
 // treeModel is a tree, and a map that must have the same pairs.

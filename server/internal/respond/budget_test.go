@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/internal/testwait"
+	"github.com/metasrv/metasrv/internal/devtools/testwait"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/server/internal/admit"
 )

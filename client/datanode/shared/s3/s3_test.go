@@ -13,7 +13,7 @@ import (
 
 	"github.com/metasrv/metasrv/client/datanode/shared"
 	"github.com/metasrv/metasrv/internal/bucket/buckettest"
-	"github.com/metasrv/metasrv/internal/storetest"
+	"github.com/metasrv/metasrv/internal/devtools/storetest"
 )
 
 func open(t *testing.T, location string) shared.Store {

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
-	"github.com/metasrv/metasrv/internal/suite"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 )
 
 // startCluster starts members, datanodes and a frontend as processes, and waits until they respond.

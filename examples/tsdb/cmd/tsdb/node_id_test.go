@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/metasrv/metasrv/examples/tsdb/frontend"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	"github.com/metasrv/metasrv/internal/proc"
-	"github.com/metasrv/metasrv/internal/suite"
 )
 
 // TestNodeIDIsTaken starts second processes with the id of a node: a frontend with the default id,

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	"github.com/metasrv/metasrv/internal/ports"
-	"github.com/metasrv/metasrv/internal/suite"
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 )

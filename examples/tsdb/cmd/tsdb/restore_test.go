@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	"github.com/metasrv/metasrv/internal/proc"
-	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/server"
 

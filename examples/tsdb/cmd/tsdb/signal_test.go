@@ -5,7 +5,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/metasrv/metasrv/internal/suite"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 )
 
 // runAsTSDB is an environment variable that makes the test binary run as tsdb.

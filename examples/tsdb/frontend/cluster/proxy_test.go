@@ -14,8 +14,8 @@ import (
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/datanode/conns"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	"github.com/metasrv/metasrv/internal/ports"
-	"github.com/metasrv/metasrv/internal/suite"
 )
 
 // proxiedVar is an environment variable for the child process of the test. It has the address to

@@ -23,8 +23,8 @@ import (
 	"github.com/metasrv/metasrv/client/frontend"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/nodefault"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	"github.com/metasrv/metasrv/internal/links"
-	"github.com/metasrv/metasrv/internal/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/metasrv/metasrv/internal/ci/source"
+	"github.com/metasrv/metasrv/internal/devtools/ci/source"
 )
 
 // slowestTests is the number of tests whose times the summary names.

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/metasrv/metasrv/internal/kitcluster"
-	"github.com/metasrv/metasrv/internal/seed"
+	"github.com/metasrv/metasrv/internal/devtools/kitcluster"
+	"github.com/metasrv/metasrv/internal/devtools/seed"
 )
 
 var (

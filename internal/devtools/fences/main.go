@@ -20,7 +20,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/metasrv/metasrv/internal/mutation"
+	"github.com/metasrv/metasrv/internal/devtools/mutation"
 )
 
 // safetyCheck describes a safety check in the source code, and the test that must fail when the

@@ -8,7 +8,7 @@ import (
 	"path"
 	"slices"
 
-	"github.com/metasrv/metasrv/internal/ci/source"
+	"github.com/metasrv/metasrv/internal/devtools/ci/source"
 )
 
 // sampleSize is the number of checks that fit into the budget of the stage fences.
@@ -35,7 +35,7 @@ func runSample(ctx context.Context, list string, out io.Writer) error {
 // affectedChecks returns the checks whose tests a change can affect. A check comes first if its
 // file or its test has changed. The other checks follow by their distance from the change.
 func affectedChecks(tree source.Tree, change *source.Change) []safetyCheck {
-	everything := change.AffectsEverything() || change.Distance("internal/fences") < source.Unaffected
+	everything := change.AffectsEverything() || change.Distance("internal/devtools/fences") < source.Unaffected
 	distance := func(f safetyCheck) int {
 		dir := path.Join(f.module, f.pkg)
 		testChanged := slices.ContainsFunc(tree[dir].Tests, func(t source.Test) bool { return t.Name == f.test && change.Touches(t.File) })

@@ -14,7 +14,7 @@ import (
 	"io"
 	"os"
 
-	"github.com/metasrv/metasrv/internal/ci/source"
+	"github.com/metasrv/metasrv/internal/devtools/ci/source"
 )
 
 func main() {

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/metasrv/metasrv/internal/ci/source"
+	"github.com/metasrv/metasrv/internal/devtools/ci/source"
 )
 
 // runTests runs go test in all modules at once, so that no module waits for the last test of

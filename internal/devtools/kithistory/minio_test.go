@@ -22,9 +22,9 @@ import (
 
 	"github.com/metasrv/metasrv/internal/bucket"
 	"github.com/metasrv/metasrv/internal/bucket/buckettest"
+	"github.com/metasrv/metasrv/internal/devtools/testwait"
 	"github.com/metasrv/metasrv/internal/ports"
 	"github.com/metasrv/metasrv/internal/proc"
-	"github.com/metasrv/metasrv/internal/testwait"
 )
 
 var minioProgram = flag.String("minio", "", "the S3 server")

@@ -5,12 +5,12 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/metasrv/metasrv/internal/ci/source"
+	"github.com/metasrv/metasrv/internal/devtools/ci/source"
 )
 
 // The search runs rarely, so a change of a guard's text must be noticed here.
 func TestEachGuardIsInItsFile(t *testing.T) {
-	t.Chdir("../..")
+	t.Chdir("../../..")
 	for _, f := range slices.Concat(safetyChecks, randomScheduleChecks) {
 		if _, err := f.writeOverlay(t.TempDir()); err != nil {
 			t.Errorf("%s: %v", f.name, err)
@@ -19,7 +19,7 @@ func TestEachGuardIsInItsFile(t *testing.T) {
 }
 
 func TestChangedGuardsComeFirst(t *testing.T) {
-	tree, err := source.Read(os.DirFS("../.."))
+	tree, err := source.Read(os.DirFS("../../.."))
 	if err != nil {
 		t.Fatal(err)
 	}

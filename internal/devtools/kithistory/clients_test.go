@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/client/datanode/replicated"
-	"github.com/metasrv/metasrv/internal/kitcluster"
+	"github.com/metasrv/metasrv/internal/devtools/kitcluster"
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"testing/fstest"
 
-	"github.com/metasrv/metasrv/internal/ci/source"
-	"github.com/metasrv/metasrv/internal/suite"
+	"github.com/metasrv/metasrv/internal/devtools/ci/source"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 )
 
 var modules = []string{".", "examples/tsdb", "examples/pebble", "bench", "deploy/controller"}
@@ -16,7 +16,7 @@ var modules = []string{".", "examples/tsdb", "examples/pebble", "bench", "deploy
 // readRepository changes to the root of the repository, and reads its packages and stages.
 func readRepository(t *testing.T) (source.Tree, []stage) {
 	t.Helper()
-	t.Chdir("../..")
+	t.Chdir("../../..")
 	tree, err := source.Read(os.DirFS("."))
 	if err != nil {
 		t.Fatal(err)
@@ -108,7 +108,7 @@ func TestSampleIsNearTheChange(t *testing.T) {
 }
 
 func TestRunningNothingFails(t *testing.T) {
-	t.Chdir("../..")
+	t.Chdir("../../..")
 	for packages, want := range map[string]string{"./kv ./kw": "./kw matches no package", "./cmd/metasrv/e2e": "make e2e"} {
 		err := run(t.Context(), []string{"test", "-packages", packages}, t.Output())
 		if err == nil || !strings.Contains(err.Error(), want) {

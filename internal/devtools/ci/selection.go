@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/metasrv/metasrv/internal/ci/source"
+	"github.com/metasrv/metasrv/internal/devtools/ci/source"
 )
 
 const (

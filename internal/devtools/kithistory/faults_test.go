@@ -5,7 +5,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/metasrv/metasrv/internal/kitcluster"
+	"github.com/metasrv/metasrv/internal/devtools/kitcluster"
 	"github.com/metasrv/metasrv/internal/proc"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/metasrv/metasrv/internal/kitcluster"
+	"github.com/metasrv/metasrv/internal/devtools/kitcluster"
 )
 
 const (

@@ -19,11 +19,11 @@ import (
 	"github.com/metasrv/metasrv/client/datanode/shared"
 	"github.com/metasrv/metasrv/client/datanode/shared/s3"
 	kitfrontend "github.com/metasrv/metasrv/client/frontend"
-	"github.com/metasrv/metasrv/internal/kitcluster"
+	"github.com/metasrv/metasrv/internal/devtools/kitcluster"
+	"github.com/metasrv/metasrv/internal/devtools/seed"
+	"github.com/metasrv/metasrv/internal/devtools/storetest"
 	"github.com/metasrv/metasrv/internal/links"
 	"github.com/metasrv/metasrv/internal/loadgen"
-	"github.com/metasrv/metasrv/internal/seed"
-	"github.com/metasrv/metasrv/internal/storetest"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 

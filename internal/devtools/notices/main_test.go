@@ -12,7 +12,7 @@ import (
 )
 
 func TestNoticesOfThePrograms(t *testing.T) {
-	packages, err := exec.Command("go", "list", "-deps", "-json=Dir,ImportPath,Module,EmbedFiles", "../../cmd/metasrv", "../../cmd/metactl").Output()
+	packages, err := exec.Command("go", "list", "-deps", "-json=Dir,ImportPath,Module,EmbedFiles", "../../../cmd/metasrv", "../../../cmd/metactl").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
