@@ -19,7 +19,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
-// TestMixedScenarios checks the properties that docs/simulator.md lists, on $SCHEDULES scenarios.
+// TestMixedScenarios checks the properties that DESIGN.md lists, on $SCHEDULES scenarios.
 func TestMixedScenarios(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipped with -short: it simulates days")
