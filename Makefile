@@ -552,6 +552,7 @@ bench-go: ## Run each benchmark of Go once, to show that it works
 .PHONY: docs
 docs: ## Generate the tables of flags and metrics in docs/reference.md
 	$(GO) test ./cmd/metasrv -run '^TestReference$$' -update
+	$(GO) test ./cmd/metactl -run '^TestReference$$' -update
 
 .PHONY: proto
 proto: ## Generate the Go code of the protocol, and the OpenAPI documents

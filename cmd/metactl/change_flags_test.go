@@ -30,7 +30,7 @@ func TestAuditedCommandsHaveCommonFlags(t *testing.T) {
 		return next(srv, stream)
 	}
 	s := startAnyServer(t, "abc", false, grpc.StreamInterceptor(count))
-	root := newTestApp(stdStreams{}).rootCommand(func(string) string { return "" })
+	root := newRoot()
 	for path, args := range commandLines {
 		if args == nil || path == "decision follow" { // it gives its own reasons
 			continue

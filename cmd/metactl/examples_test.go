@@ -10,7 +10,6 @@ import (
 
 // Each command has an example, whose arguments and flags exist.
 func TestExamples(t *testing.T) {
-	newRoot := func() *cobra.Command { return newTestApp(stdStreams{}).rootCommand(func(string) string { return "" }) }
 	quoted := regexp.MustCompile(`'[^']*'|"[^"]*"`)
 	for _, path := range commandPaths(newRoot()) {
 		// The command line ends at a pipe, a redirection or a comment.
@@ -43,7 +42,7 @@ func commandAt(root *cobra.Command, path string) *cobra.Command {
 
 func TestNoFlagShowsTwoDefaults(t *testing.T) {
 	twice := regexp.MustCompile(`(?im)^ +-.*[ (]default\b.*\(default .*`)
-	commands := []*cobra.Command{newTestApp(stdStreams{}).rootCommand(func(string) string { return "" })}
+	commands := []*cobra.Command{newRoot()}
 	for i := 0; i < len(commands); i++ {
 		commands = append(commands, commands[i].Commands()...)
 		for _, line := range twice.FindAllString(commands[i].UsageString(), -1) {

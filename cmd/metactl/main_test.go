@@ -22,7 +22,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-var update = flag.Bool("update", false, "write the transcripts under testdata anew")
+var update = flag.Bool("update", false, "write the transcripts under testdata and docs/metactl.md anew")
 
 func TestMain(m *testing.M) {
 	flag.Parse()

@@ -166,7 +166,7 @@ func TestTextFromTheClusterIsPlain(t *testing.T) {
 	t.Parallel()
 	for _, fails := range []bool{false, true} {
 		usual, hostile := startAnyServer(t, "abc", fails), startAnyServer(t, controlChars, fails)
-		for _, path := range commandPaths(newTestApp(stdStreams{}).rootCommand(func(string) string { return "" })) {
+		for _, path := range commandPaths(newRoot()) {
 			args, known := commandLines[path]
 			switch {
 			case !known:

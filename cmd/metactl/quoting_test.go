@@ -33,7 +33,7 @@ func TestSuggestedCommandsKeepNames(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%s: %v", line, err)
 			}
-			root := newTestApp(stdStreams{}).rootCommand(func(string) string { return "" })
+			root := newRoot()
 			cmd, args, _ := root.Find(strings.Split(strings.TrimSpace(string(words)), "\n")[1:])
 			if err = cmd.ParseFlags(args); err == nil {
 				err = cmd.ValidateArgs(cmd.Flags().Args())

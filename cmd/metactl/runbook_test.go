@@ -27,7 +27,7 @@ func TestCommandsInRunbooks(t *testing.T) {
 
 // checkCommand returns an error if metactl has no command with such flags and arguments.
 func checkCommand(line string) error {
-	root := newTestApp(stdStreams{}).rootCommand(func(string) string { return "" })
+	root := newRoot()
 	cmd, rest, err := root.Find(strings.Fields(line))
 	if err != nil {
 		return err

@@ -16,7 +16,8 @@ func (a *app) tableTruncateCommand() *cobra.Command {
 		Use: "truncate NAME", Args: expectArgs(cobra.ExactArgs(1), "the name of a table"),
 		Short: "Delete all rows of a table",
 		Long: `Deletes all rows of a table, in all regions at one moment. The table keeps its id, columns and partition rule, and its regions get
-new numbers. Neither "metactl table undrop" nor a restore brings the rows back.
+new numbers. "metactl table undrop" does not bring the rows back, and backups of metasrv contain no rows. After a restore of an
+older backup, rows that a datanode has not deleted yet can reappear, but only through a command with --accept-data-loss.
 
 A truncation usually takes less than a second. One that has not deleted the rows yet is given up if --wait is interrupted. Without
 --wait, it is given up after a minute, or if the metasrv leader changes.`,
