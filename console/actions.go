@@ -115,10 +115,10 @@ func planDrain(p *page, a *action) error {
 	}
 	a.Title, a.Command, a.Back = fmt.Sprint("Drain node ", id), fmt.Sprint("metactl node drain ", id), fmt.Sprint("nodes/", id)
 	a.Effect = fmt.Sprintf("This moves %s%s to other datanodes, including %s. The node gets no new replicas until you undrain it.",
-		plural(n.GetReplicas(), "replica"), size, plural(n.GetRegionLeaders(), "region leader"))
+		formatCountOf(n.GetReplicas(), "replica"), size, formatCountOf(n.GetRegionLeaders(), "region leader"))
 	if all.Note == "" && p.NoLeader == "" && n.GetReplicas() > 0 {
 		targets := slices.DeleteFunc(nodesOf(all.Data), func(t node) bool { return t.ID() == id || t.IsFrontend() || !t.IsLive() || t.GetDrain() != 0 })
-		a.Effect += fmt.Sprintf(" %s can take replicas. The drain waits if a region needs more, or if space or rules prevent a move.", plural(len(targets), "other datanode"))
+		a.Effect += fmt.Sprintf(" %s can take replicas. The drain waits if a region needs more, or if space or rules prevent a move.", formatCountOf(len(targets), "other datanode"))
 	}
 	if !n.GetKeepsLeases() || n.GetInfo().GetGroup() != "" {
 		a.Effect += " metasrv refuses the drain if a region can't move, because its leader has no lease or is in a group."

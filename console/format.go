@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/plural"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -25,7 +26,7 @@ var templateFuncs = template.FuncMap{
 	"duration":   formatDuration,
 	"labels":     formatLabels,
 	"percent":    formatPercent,
-	"plural":     plural[uint32],
+	"plural":     formatCountOf[uint32],
 	"rate":       formatRate,
 	"region":     func(id uint64) metasrv.RegionID { return metasrv.RegionID(id) },
 	"shortName":  shortName,
@@ -36,11 +37,8 @@ var templateFuncs = template.FuncMap{
 
 func formatCount[N int | uint32 | uint64](n N) string { return humanize.Comma(int64(n)) }
 
-func plural[N int | uint32](n N, noun string) string {
-	if n != 1 {
-		noun += "s"
-	}
-	return formatCount(n) + " " + noun
+func formatCountOf[N int | uint32](n N, noun string) string {
+	return formatCount(n) + " " + plural.Noun(n, noun)
 }
 
 func formatPercent(share float64) string { return fmt.Sprintf("%.0f\u00a0%%", 100*share) }

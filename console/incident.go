@@ -30,7 +30,7 @@ func (o overviewPage) OutageExtent() string {
 		}
 		largest, sum, complete = max(largest, total), sum+total, complete && total == uint64(len(names))
 	}
-	share := formatCount(max(largest, uint64(len(named)))) + " of " + plural(int(s.GetTables()), "table")
+	share := formatCount(max(largest, uint64(len(named)))) + " of " + formatCountOf(int(s.GetTables()), "table")
 	switch {
 	case sum == 0:
 		return "some tables"

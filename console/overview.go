@@ -48,9 +48,9 @@ func showOverview(p *page) error {
 // Tolerance says how many further failures the cluster tolerates.
 func (o overviewPage) Tolerance() string {
 	h := o.Health.Data
-	text := "Tolerates the failure of " + plural(h.GetMemberFailures(), "member")
+	text := "Tolerates the failure of " + formatCountOf(h.GetMemberFailures(), "member")
 	if h.DatanodeFailures != nil && o.Config.Data.GetFailover().GetPaused() == "" {
-		text += " and " + plural(h.GetDatanodeFailures(), "datanode")
+		text += " and " + formatCountOf(h.GetDatanodeFailures(), "datanode")
 	}
 	return text + "."
 }

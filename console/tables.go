@@ -19,11 +19,11 @@ type table struct{ *metasrvpb.Table }
 func (t table) Partitioning() string {
 	switch rule := t.GetPartitionRule(); {
 	case rule.GetRange() != nil:
-		return clip(200, plural(len(rule.GetRange().GetBounds()), "range")+" of "+strings.Join(rule.GetRange().GetColumns(), ", "))
+		return clip(200, formatCountOf(len(rule.GetRange().GetBounds()), "range")+" of "+strings.Join(rule.GetRange().GetColumns(), ", "))
 	case rule.GetExpression() != nil:
-		return clip(200, plural(len(rule.GetExpression().GetPartitions()), "expression")+" of "+strings.Join(rule.GetExpression().GetColumns(), ", "))
+		return clip(200, formatCountOf(len(rule.GetExpression().GetPartitions()), "expression")+" of "+strings.Join(rule.GetExpression().GetColumns(), ", "))
 	case rule.GetHash() != nil:
-		return clip(200, plural(rule.GetHash().GetPartitions(), "hash partition")+" of "+strings.Join(rule.GetHash().GetColumns(), ", "))
+		return clip(200, formatCountOf(rule.GetHash().GetPartitions(), "hash partition")+" of "+strings.Join(rule.GetHash().GetColumns(), ", "))
 	}
 	return "–"
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/metasrv/metasrv/internal/shell"
+	"github.com/metasrv/metasrv/internal/sleep"
 	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
 )
 
@@ -65,7 +66,7 @@ func (rl *addressUpdater) run(ctx context.Context) {
 		if err := rl.pruneOverrides(); err != nil {
 			rl.log.Warn("the earlier addresses of members could not be removed yet", "error", err)
 		}
-		sleep(ctx, addressOverrideCheckInterval)
+		sleep.For(ctx, addressOverrideCheckInterval)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/metasrv/metasrv/internal/sleep"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 )
 
@@ -111,7 +112,7 @@ func (cg *commitGuard) run(ctx context.Context) {
 	}
 	defer func() { _ = file.Close() }() // the file is best effort
 	written := *cg.positions.Load()
-	for ended := false; !ended; sleep(ctx, committedFileWriteInterval) {
+	for ended := false; !ended; sleep.For(ctx, committedFileWriteInterval) {
 		ended = cg.applied.AwaitPosition(ctx, func(p *machine.Position) bool { return p.Index > written.last().index }) != nil || ctx.Err() != nil
 		if !ended { // a member that stops doesn't wait for its log
 			cg.recordApplied()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/metasrv/metasrv/internal/sleep"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/disk"
 	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
@@ -123,7 +124,7 @@ func (dw *fullDiskHandler) stepDown(ctx context.Context) {
 		if err == nil {
 			return
 		}
-		sleep(ctx, transferPollInterval) // raft refuses entries while the leadership is handed over
+		sleep.For(ctx, transferPollInterval) // raft refuses entries while the leadership is handed over
 	}
 }
 
@@ -141,7 +142,7 @@ func (dw *fullDiskHandler) compactUntilEntryWritten(ctx context.Context) {
 			dw.commitGuard.recordApplied()
 			_ = dw.store.DeleteRange(first, last)
 		}
-		sleep(ctx, 3*disk.MeasureInterval) // a failed compaction blocks the entry's retries, so pause
+		sleep.For(ctx, 3*disk.MeasureInterval) // a failed compaction blocks the entry's retries, so pause
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/internal/shell"
+	"github.com/metasrv/metasrv/internal/sleep"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
@@ -85,7 +86,7 @@ func (dc *duplicateDetector) isDuplicate(id string, p *peerpb.Process) bool {
 func (dc *duplicateDetector) run(ctx context.Context) {
 	var left string
 	dc.file.view(func(f *memberFile) { left = f.PreviousAddr })
-	for ; left != "" && ctx.Err() == nil; sleep(ctx, duplicateCheckInterval) {
+	for ; left != "" && ctx.Err() == nil; sleep.For(ctx, duplicateCheckInterval) {
 		own := dc.self.identity()
 		if dc.hasDuplicateAt(ctx, left, &peerpb.Process{Id: dc.processID, RaftAddr: dc.self.raftAddr(), ClusterId: own.Cluster, Incarnation: own.Incarnation}) {
 			dc.recordDuplicate(left)

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/metasrv/metasrv/internal/sleep"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
 	"github.com/metasrv/metasrv/raftfsm/machine"
@@ -76,7 +77,7 @@ func (ld *leaderDuties) proposeInTerm(ctx context.Context, l Leadership, kind st
 	_, err := ld.propose(ctx, state.Proposal{Kind: kind, Payload: command, PlannedTerm: l.Term})
 	if err != nil && ctx.Err() == nil {
 		ld.log.Warn("a duty of the metasrv leader has failed, and is tried again", "kind", kind, "error", err)
-		sleep(ctx, dutyRetryDelay)
+		sleep.For(ctx, dutyRetryDelay)
 	}
 	return err == nil
 }

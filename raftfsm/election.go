@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/metasrv/metasrv/internal/sleep"
 	"github.com/metasrv/metasrv/raftfsm/disk"
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
@@ -61,6 +62,6 @@ func (el *electionManager) runTimeoutResetLoop(ctx context.Context) {
 		if _, leader := el.group.raft.LeaderWithID(); leader != "" && now.ElectionTimeout != el.minTimeout(now) {
 			el.group.reloadConfig(func(c *raft.ReloadableConfig) { c.ElectionTimeout = el.minTimeout(*c) })
 		}
-		sleep(ctx, time.Second)
+		sleep.For(ctx, time.Second)
 	}
 }

@@ -146,14 +146,6 @@ func (n *Node) establishTerm(ctx context.Context) (Leadership, error) {
 	}
 }
 
-// sleep returns after d, or when ctx is done.
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-}
-
 // Leadership returns this member's term as the metasrv leader. It returns false if this member is
 // not the metasrv leader, or has not taken over yet.
 func (n *Node) Leadership() (Leadership, bool) { return n.leader.current() }

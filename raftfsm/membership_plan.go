@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/metasrv/metasrv/internal/sleep"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -43,7 +44,7 @@ func (c *membershipTx) planPromotion(ctx context.Context, id string) error {
 // runPlannedPromotions carries out the pending promotions in the MemberPlan and removes completed
 // items from it, until ctx is done.
 func (ms *membership) runPlannedPromotions(ctx context.Context) {
-	for sleep(ctx, promotionCheckInterval); ctx.Err() == nil; sleep(ctx, promotionCheckInterval) {
+	for sleep.For(ctx, promotionCheckInterval); ctx.Err() == nil; sleep.For(ctx, promotionCheckInterval) {
 		plan := machine.MemberPlan(ms.applied)
 		for _, id := range plan.GetPromote() {
 			// Skip members that are not ready, because a promotion holds the membership lock while

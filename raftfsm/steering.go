@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/metasrv/metasrv/internal/sleep"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 )
 
@@ -176,7 +177,7 @@ func (sr *leaderSteering) run(ctx context.Context) {
 	var all leaderCandidates
 	var probe <-chan error
 	var probed time.Time
-	for sleep(ctx, leaderSteeringInterval); ctx.Err() == nil; sleep(ctx, leaderSteeringInterval) {
+	for sleep.For(ctx, leaderSteeringInterval); ctx.Err() == nil; sleep.For(ctx, leaderSteeringInterval) {
 		now, evaluated := time.Now(), sr.listCandidates()
 		suspect := evaluated.updateHealth(all, now)
 		all = evaluated
@@ -205,7 +206,7 @@ func (sr *leaderSteering) yieldLeadershipTo(ctx context.Context, id, reason stri
 	defer cancel()
 	if _, err := sr.transferLeadership(bounded, id); err != nil && ctx.Err() == nil {
 		sr.log.Warn("the metasrv leadership was not handed over", "error", err)
-		sleep(ctx, transferRetryDelay)
+		sleep.For(ctx, transferRetryDelay)
 	}
 }
 

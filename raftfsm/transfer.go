@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/sleep"
 	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
 )
 
@@ -45,7 +46,7 @@ func (lt *leaderTransfer) handOver(ctx context.Context, c *membershipTx, id stri
 	// Wait until lt.leader reports the end of the term, which happens shortly after raft steps
 	// down.
 	for l, leads := lt.leader.current(); leads && l.Term <= term && ctx.Err() == nil; l, leads = lt.leader.current() {
-		sleep(ctx, transferPollInterval)
+		sleep.For(ctx, transferPollInterval)
 	}
 	return nil
 }
@@ -87,7 +88,7 @@ func (lt *leaderTransfer) awaitSuccessor(ctx context.Context, term uint64) (stri
 		if now := lt.group.raft.CurrentTerm(); now > term && lt.group.raft.State() == raft.Leader {
 			return "", metasrv.ErrNotTransferred.With("member %s handed over the metasrv leadership, but was elected again, in term %d", lt.id, now)
 		}
-		sleep(ctx, transferPollInterval)
+		sleep.For(ctx, transferPollInterval)
 	}
 	return "", metasrv.ErrNotTransferred.With("member %s handed over the metasrv leadership, but no other member has taken over yet", lt.id)
 }
@@ -109,7 +110,7 @@ func (lt *leaderTransfer) resignAndWait(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, resignTimeout)
 	defer cancel()
 	for ctx.Err() == nil && lt.group.raft.State() != raft.Leader && !lt.hasSuccessor() {
-		sleep(ctx, resignPollInterval)
+		sleep.For(ctx, resignPollInterval)
 	}
 }
 

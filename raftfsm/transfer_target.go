@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/sleep"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	"github.com/metasrv/metasrv/raftfsm/disk"
 )
@@ -148,7 +149,7 @@ func (lt *leaderTransfer) awaitTargetCaughtUp(ctx context.Context, id raft.Serve
 			// Retry temporary errors: the previous transfer is still finishing, or raft is blocked
 			// on the local disk.
 			if errors.Is(err, raft.ErrLeadershipTransferInProgress) || errors.Is(err, raft.ErrEnqueueTimeout) {
-				sleep(ctx, transferPollInterval)
+				sleep.For(ctx, transferPollInterval)
 				proposed = lt.leader.proposeEmptyEntry()
 			} else if err != nil {
 				return err

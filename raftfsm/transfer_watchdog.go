@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/metasrv/metasrv/internal/sleep"
 )
 
 const (
@@ -77,7 +79,7 @@ func (g *transferWatchdog) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		sleep(ctx, stuckTransferPollInterval)
+		sleep.For(ctx, stuckTransferPollInterval)
 		select {
 		case err := <-g.propose():
 			g.recordProposalResult(err, time.Now())

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/plural"
 )
 
 // reservesThroughput reports whether the table reserves throughput.
@@ -80,7 +81,7 @@ func eligibleForReservation(preferred, lastResort []candidate, found nodeCounts,
 		err = metasrv.ErrNodesNotHeard
 	}
 	return nil, err.With("the datanodes have not enough capacity left: each of %s needs %s. %s",
-		pluralize(req.Regions*replicas, "replica"), formatThroughput(req.ReservedRCUs, req.ReservedWCUs), describeFreeCapacity(all, req))
+		plural.Count(req.Regions*replicas, "replica"), formatThroughput(req.ReservedRCUs, req.ReservedWCUs), describeFreeCapacity(all, req))
 }
 
 // describeFreeCapacity formats the nodes' free capacity in the dimensions that req reserves, for an
@@ -96,7 +97,7 @@ func describeFreeCapacity(nodes []candidate, req Request) string {
 				silent++
 			}
 		}
-		text := fmt.Sprintf("Free are %d of %d %s/s on %s, at most %d on one", sum, total, unit, pluralize(len(nodes), "datanode"), maxFree)
+		text := fmt.Sprintf("Free are %d of %d %s/s on %s, at most %d on one", sum, total, unit, plural.Count(len(nodes), "datanode"), maxFree)
 		if silent > 0 {
 			text += fmt.Sprintf("; %d report no capacity for %s", silent, unit)
 		}
@@ -121,13 +122,6 @@ func formatThroughput(rcus, wcus uint64) string {
 		parts = append(parts, fmt.Sprintf("%d WCU/s", wcus))
 	}
 	return strings.Join(parts, " and ")
-}
-
-func pluralize(n int, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	return fmt.Sprintf("%d %ss", n, what)
 }
 
 // placeByFreeCapacity places each region on the nodes with the most free capacity, using failure

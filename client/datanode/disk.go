@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/fsync"
 )
 
 const (
@@ -134,10 +135,4 @@ func writeSynced(path string, data []byte) error {
 }
 
 // SyncDir makes the creations, renames and deletions in a folder durable.
-func SyncDir(path string) error {
-	dir, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
-}
+func SyncDir(path string) error { return fsync.Dir(path) }

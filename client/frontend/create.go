@@ -17,6 +17,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/internal/sleep"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router/partition"
@@ -83,7 +84,7 @@ func (f *Frontend) CreateTableWithOptions(ctx context.Context, request *metasrvp
 		without.UnreachableNodeIds = slices.AppendSeq(without.UnreachableNodeIds, maps.Keys(failed))
 		resp, err := f.client.Router().Create(ctx, without)
 		if err != nil {
-			if options.FailFast || time.Since(began) >= retryTimeFor(err) || !sleep(ctx, refreshInterval) {
+			if options.FailFast || time.Since(began) >= retryTimeFor(err) || !sleep.For(ctx, refreshInterval) {
 				return failed.appendTo(err)
 			}
 			failed.forgetReachable(f.stillUnreachable(ctx)) // a datanode may just have restarted

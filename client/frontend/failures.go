@@ -18,6 +18,7 @@ import (
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/internal/ping"
+	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -207,7 +208,7 @@ func (l *requestLog) current() []failure {
 func (f *Frontend) reportFailures(ctx context.Context) {
 	var pings ping.Monitor
 	var reportedAt time.Time
-	for sleep(ctx, ping.RoundInterval) {
+	for sleep.For(ctx, ping.RoundInterval) {
 		failures := f.requests.current()
 		if f.cfg.Pinger != nil {
 			for _, failed := range failures {
@@ -242,13 +243,3 @@ func failingRegions(failures []failure) (regions []*metasrvpb.FailingRegion) {
 
 // shorten makes an error message fit into a request to metasrv.
 func shorten(text string) string { return fmt.Sprintf("%.250s", strings.ToValidUTF8(text, "?")) }
-
-// sleep returns false if ctx is done before d has passed.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
-}

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -99,7 +100,7 @@ func (f *Frontend) awaitPing(ctx context.Context, to *metasrvpb.Peer) (first err
 		if err == nil {
 			return nil
 		}
-		if first = cmp.Or(first, err); !sleep(ctx, reconnectTimeout/2) {
+		if first = cmp.Or(first, err); !sleep.For(ctx, reconnectTimeout/2) {
 			return first
 		}
 	}

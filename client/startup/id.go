@@ -14,6 +14,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -57,14 +58,6 @@ func (o Options) RequestID(ctx context.Context, cfg client.Config, role metasrvp
 			loggedAt = time.Now()
 			logger.Warn("node waits for an id from metasrv", "name", o.Name, "reason", err)
 		}
-		sleep(ctx, 2*pollInterval)
-	}
-}
-
-// sleep waits for d, or until ctx is done.
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
+		sleep.For(ctx, 2*pollInterval)
 	}
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -136,12 +137,12 @@ func (p *Probe) AwaitCatchUp(ctx context.Context, c *client.Client, describe fun
 			return
 		}
 		if err != nil {
-			sleep(ctx, pollInterval)
+			sleep.For(ctx, pollInterval)
 			continue
 		}
 		// A single slow check may only have waited for an election.
 		took := time.Since(began)
-		sleep(ctx, min(max(pollInterval, pauseFactor*min(took, tookBefore)), maxPause))
+		sleep.For(ctx, min(max(pollInterval, pauseFactor*min(took, tookBefore)), maxPause))
 		tookBefore, wait.answeredAt = took, time.Now() // the pause is no part of an outage
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -29,7 +30,7 @@ func (*slowLeader) AskLeader(context.Context, *metasrvpb.AskLeaderRequest) (*met
 
 func (l *slowLeader) CheckCatchUp(ctx context.Context, _ *metasrvpb.CheckCatchUpRequest) (*metasrvpb.CheckCatchUpResponse, error) {
 	began := time.Now()
-	sleep(ctx, l.takes)
+	sleep.For(ctx, l.takes)
 	l.busy.Add(int64(time.Since(began)))
 	return &metasrvpb.CheckCatchUpResponse{Reason: "behind"}, ctx.Err()
 }

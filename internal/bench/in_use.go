@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/internal/plural"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -23,10 +24,10 @@ func checkClusterEmptyOrConfirmed(ctx context.Context, c *client.Client, o *Opti
 	}
 	var holds []string
 	if nodes := stats.GetLiveNodes() + stats.GetSuspectNodes() + stats.GetDownNodes(); nodes > 0 {
-		holds = append(holds, plural(nodes, "node"))
+		holds = append(holds, plural.Count(nodes, "node"))
 	}
 	if tables := stats.GetTables(); tables > 0 {
-		holds = append(holds, plural(tables, "table"))
+		holds = append(holds, plural.Count(tables, "table"))
 	}
 	some, err := c.Store().Range(ctx, &metasrvpb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Limit: 1, KeysOnly: true})
 	if err != nil {
@@ -40,12 +41,4 @@ func checkClusterEmptyOrConfirmed(ctx context.Context, c *client.Client, o *Opti
 	}
 	return optionErrorf("the cluster is in use (it has %s), and the load would slow it down. To measure it all the same, add --yes",
 		strings.Join(holds, ", "))
-}
-
-// plural formats a count and its noun, such as "2 tables".
-func plural(n uint64, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/plural"
 	"github.com/metasrv/metasrv/internal/shell"
 )
 
@@ -20,7 +21,7 @@ const (
 // OnMoreNodes returns p with the number of other nodes that have the same kind of problem.
 func (p Problem) OnMoreNodes(count int) Problem {
 	if count > 0 {
-		p.description += ". Also affected: " + plural(uint64(count), "more node")
+		p.description += ". Also affected: " + plural.Count(uint64(count), "more node")
 	}
 	return p
 }
@@ -51,7 +52,7 @@ func RollbackFoldersExist(nodes []string, folders uint64) Problem {
 	return notice("rollback_folders",
 		"writes that are missing from their tables are saved in %s, on %s. "+
 			"If a datanode was started on an old disk image, these writes may have been acknowledged",
-		plural(folders, "rollback folder"), "node "+strings.Join(nodes, ", node ")).
+		plural.Count(folders, "rollback folder"), "node "+strings.Join(nodes, ", node ")).
 		suchAs(subjects(subjectNode, nodes)...).
 		inspect("Find the folders", "metactl node get "+nodes[0]).
 		run("Repeat the writes that you need (see docs/datanodes.md). Then delete each folder, on its machine", "rm -r ROLLBACK-FOLDER")
@@ -68,7 +69,7 @@ func NodeDiskFull(node metasrv.NodeID) Problem {
 // TableDropsAwaitDisk describes dropped tables whose files may still be on a disk that fails.
 func TableDropsAwaitDisk(tables uint64, node metasrv.NodeID) Problem {
 	return notice("drop_blocked", "the removal of %s waits for datanodes such as node %d, whose disk takes no writes",
-		plural(tables, "dropped table"), node).
+		plural.Count(tables, "dropped table"), node).
 		suchAs(nodeSubject(node)).
 		drain("Free or repair that disk. To take the node out", node)
 }

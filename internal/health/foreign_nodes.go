@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/plural"
 )
 
 const (
@@ -41,7 +42,7 @@ func DatanodesOfOtherCluster(own uint64, nodes []ForeignNode, hasTables bool) Pr
 	})
 	var groups []string
 	for _, id := range clusters {
-		groups = append(groups, fmt.Sprintf("%s of cluster %d (%s)", plural(uint64(len(byCluster[id])), "datanode"), id, joinExamples(byCluster[id])))
+		groups = append(groups, fmt.Sprintf("%s of cluster %d (%s)", plural.Count(uint64(len(byCluster[id])), "datanode"), id, joinExamples(byCluster[id])))
 	}
 	p := degraded(KindForeignDatanodes, "this cluster (%d) refuses datanodes of another cluster: %s", own, joinExamples(groups)).
 		advise("Keep their data folders, which may have the only data left")

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/plural"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -240,7 +241,7 @@ func failureToleranceText(n uint64, what string) string {
 	if n == 0 {
 		return "no " + what + " may fail"
 	}
-	return plural(n, what) + " may fail"
+	return plural.Count(n, what) + " may fail"
 }
 
 func isOrAre(n uint64) string {
@@ -248,11 +249,4 @@ func isOrAre(n uint64) string {
 		return "is"
 	}
 	return "are"
-}
-
-func plural(n uint64, what string) string {
-	if n != 1 {
-		what += "s"
-	}
-	return fmt.Sprintf("%d %s", n, what)
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/plural"
 	"github.com/metasrv/metasrv/internal/shell"
 )
 
@@ -80,7 +81,7 @@ func (o Overload) neededNode() string {
 func NodeOverloaded(o Overload, unlisted int) Problem {
 	because := func(cause string) Problem {
 		if unlisted > 0 {
-			cause += ". Also overloaded: " + plural(uint64(unlisted), "more node")
+			cause += ". Also overloaded: " + plural.Count(uint64(unlisted), "more node")
 		}
 		return notice("overloaded_node", "node %d stays overloaded, at %.0f %%: %s", o.Node, 100*o.Utilisation, cause).about(nodeSubject(o.Node))
 	}

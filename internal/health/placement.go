@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/plural"
 	"github.com/metasrv/metasrv/internal/shell"
 )
 
@@ -47,13 +48,13 @@ func (p Problem) withPlacementFix(c PlacementFixMode) Problem {
 // explains why the rule can't be satisfied, or is "". The map holds the region count of each other
 // violated rule.
 func RuleViolated(rule string, n uint64, region metasrv.RegionID, obstacle string, others map[string]uint64, c PlacementFixMode) Problem {
-	text := fmt.Sprintf("the placement rule %q is violated by %s, such as %s", rule, plural(n, "region"), region)
+	text := fmt.Sprintf("the placement rule %q is violated by %s, such as %s", rule, plural.Count(n, "region"), region)
 	if obstacle != "" {
 		text += ", and can't be followed: " + obstacle
 	}
 	var otherRules []string
 	for _, name := range slices.Sorted(maps.Keys(others)) {
-		otherRules = append(otherRules, fmt.Sprintf("%q by %s", name, plural(others[name], "region")))
+		otherRules = append(otherRules, fmt.Sprintf("%q by %s", name, plural.Count(others[name], "region")))
 	}
 	if len(otherRules) > 0 {
 		text += ". Also violated: " + strings.Join(otherRules, ", ")
@@ -71,7 +72,7 @@ func RuleViolated(rule string, n uint64, region metasrv.RegionID, obstacle strin
 func NodesOverbooked(node metasrv.NodeID, otherNodeCount int, c PlacementFixMode, someExcluded bool) Problem {
 	text := fmt.Sprintf("tables reserve more throughput on node %d than it can serve", node)
 	if otherNodeCount > 0 {
-		text += ". The same holds for " + plural(uint64(otherNodeCount), "more node")
+		text += ". The same holds for " + plural.Count(uint64(otherNodeCount), "more node")
 	}
 	p := degraded(KindOverbookedNode, "%s", text).suchAs(nodeSubject(node)).withPlacementFix(c)
 	if someExcluded {
@@ -84,7 +85,7 @@ func NodesOverbooked(node metasrv.NodeID, otherNodeCount int, c PlacementFixMode
 // The two node ids are the source and the target of a suggested migration.
 func RegionsInOneZone(n uint64, region metasrv.RegionID, zone string, from, to metasrv.NodeID, c PlacementFixMode) Problem {
 	return notice("regions_in_one_zone", "all replicas of %s are in one zone, although there are datanodes in others. "+
-		"For example, region %s is only in zone %s", plural(n, "region"), region, zone).
+		"For example, region %s is only in zone %s", plural.Count(n, "region"), region, zone).
 		suchAs(regionSubject(region)).
 		withPlacementFix(c).
 		run("To move a replica yourself", fmt.Sprintf("metactl region migrate %s --from %d --to %d", region, from, to))

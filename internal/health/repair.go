@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/plural"
 	"github.com/metasrv/metasrv/internal/shell"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -20,7 +21,7 @@ func (p Problem) withRepair(r *metasrvpb.RepairProgress) Problem {
 	case r.Obstacle != "":
 		return p.advise("The repair needs another datanode, or more capacity, for " + r.Obstacle)
 	}
-	work, duration := plural(r.Replicas, "replica"), roughDuration(r.DurationMs)
+	work, duration := plural.Count(r.Replicas, "replica"), roughDuration(r.DurationMs)
 	if r.Bytes >= 1e8 {
 		work += fmt.Sprintf(" (%.1f GB)", float64(r.Bytes)/1e9)
 	}
@@ -39,9 +40,9 @@ func roughDuration(ms uint64) string {
 	case d < time.Minute:
 		return "less than a minute"
 	case d < 3*time.Hour:
-		return "about " + plural(uint64(math.Round(d.Minutes())), "minute")
+		return "about " + plural.Count(uint64(math.Round(d.Minutes())), "minute")
 	default:
-		return "about " + plural(uint64(math.Round(d.Hours())), "hour")
+		return "about " + plural.Count(uint64(math.Round(d.Hours())), "hour")
 	}
 }
 
@@ -61,14 +62,14 @@ func ZoneLossStopsFailover(zone string, nodes, all int, maxPercent uint32) Probl
 
 // MinInSyncNotApplied describes tables that can't get the cluster's minimum of in-sync replicas.
 func MinInSyncNotApplied(tables uint64, minimum uint32, first metasrv.TableName, reason string) Problem {
-	return notice("min_in_sync_pending", "the minimum of %d in-sync replicas doesn't apply to %s yet: %s", minimum, plural(tables, "table"), reason).
+	return notice("min_in_sync_pending", "the minimum of %d in-sync replicas doesn't apply to %s yet: %s", minimum, plural.Count(tables, "table"), reason).
 		suchAs(subject{subjectTable, first.String()}).
 		run("It applies by itself once that is fixed. To exempt the table", "metactl table alter "+shell.Arg(first.String(), "--min-in-sync-replicas 1"))
 }
 
 // NoSpareReplica describes tables that have no more replicas than the cluster's minimum.
 func NoSpareReplica(tables uint64, minimum uint32, first metasrv.TableName) Problem {
-	return notice("no_spare_replica", "writes to %s need all replicas, so they stop whenever a datanode does", plural(tables, "table")).
+	return notice("no_spare_replica", "writes to %s need all replicas, so they stop whenever a datanode does", plural.Count(tables, "table")).
 		suchAs(subject{subjectTable, first.String()}).
 		run("Add replicas", fmt.Sprintf("metactl table set-replicas %s %d", shell.Arg(first.String()), minimum+1)).
 		inspect("Or accept writes with fewer copies", fmt.Sprintf("metactl config set min-in-sync-replicas %d", min(2, minimum-1)))

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/plural"
 	"github.com/metasrv/metasrv/internal/shell"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -92,7 +93,7 @@ func DuplicateMember(id, location string) Problem {
 // although other members are reachable.
 func UnreachableFromNodes(id, addr string, nodes []uint64) Problem {
 	return degraded(KindUnreachable, "%s, such as node %d, could reach other members, but not member %s at %s",
-		plural(uint64(len(nodes)), "node"), nodes[0], id, addr).
+		plural.Count(uint64(len(nodes)), "node"), nodes[0], id, addr).
 		ofMember(id).
 		suchAs(nodeSubject(nodes[0])).
 		inspect("Look at the firewalls and proxies before that address, and test it from the machine of the node", statusCommand(addr)).
@@ -229,7 +230,7 @@ func MembersMissing(missing int, lost []string, recovered, auto bool) Problem {
 	}
 	n := uint64(missing)
 	return build(KindMissingMembers, "%s %s missing since the %s, in which the cluster lost %s",
-		plural(n, "member"), isOrAre(n), event, strings.Join(lost, ", ")).
+		plural.Count(n, "member"), isOrAre(n), event, strings.Join(lost, ", ")).
 		suchAs(subjects(subjectMember, lost)...).
 		run(add.advice, add.command).
 		run("To go on with one member fewer", "metactl member remove "+shell.Arg(lost[len(lost)-1]))
@@ -248,7 +249,7 @@ func PromotionPending(id string) Problem {
 func NodeBreaksProtocol(node metasrv.NodeID, mistake string, otherNodeCount int) Problem {
 	text := fmt.Sprintf("node %d breaks the heartbeat protocol: %s", node, mistake)
 	if otherNodeCount > 0 {
-		text += fmt.Sprintf(". Also affected: %s", plural(uint64(otherNodeCount), "more node"))
+		text += fmt.Sprintf(". Also affected: %s", plural.Count(uint64(otherNodeCount), "more node"))
 	}
 	return degraded(KindProtocolError, "%s", text).
 		suchAs(nodeSubject(node)).
@@ -268,7 +269,7 @@ func NodesShareAddress(nodes []metasrv.NodeID, addr string) Problem {
 func WrongNodeAtAddress(node metasrv.NodeID, addr string, down bool, caller metasrv.NodeID, refusal string, otherNodeCount int) Problem {
 	text := fmt.Sprintf("another node responds at %s, the address of datanode %d. So requests for that datanode fail. Node %d was told: %s", addr, node, caller, refusal)
 	if otherNodeCount > 0 {
-		text += fmt.Sprintf(". The same holds for %s", plural(uint64(otherNodeCount), "more datanode"))
+		text += fmt.Sprintf(". The same holds for %s", plural.Count(uint64(otherNodeCount), "more datanode"))
 	}
 	if down {
 		return degraded(KindWrongNodeAddress, "%s", text).
@@ -286,7 +287,7 @@ func WrongNodeAtAddress(node metasrv.NodeID, addr string, down bool, caller meta
 func ImplausibleNodeStats(node metasrv.NodeID, example string, otherNodeCount int) Problem {
 	text := fmt.Sprintf("node %d keeps reporting implausible stats, such as %s", node, example)
 	if otherNodeCount > 0 {
-		text += fmt.Sprintf(". The same holds for %s", plural(uint64(otherNodeCount), "more node"))
+		text += fmt.Sprintf(". The same holds for %s", plural.Count(uint64(otherNodeCount), "more node"))
 	}
 	return notice("implausible_stats", "%s", text).
 		suchAs(nodeSubject(node)).
@@ -296,7 +297,7 @@ func ImplausibleNodeStats(node metasrv.NodeID, example string, otherNodeCount in
 
 // PurgesBlocked describes dropped tables whose objects can't be deleted from their shared store.
 func PurgesBlocked(tables uint64, example error) Problem {
-	return notice("purge_blocked", "the objects of %s can't be deleted yet, such as of %v", plural(tables, "dropped table"), example).
+	return notice("purge_blocked", "the objects of %s can't be deleted yet, such as of %v", plural.Count(tables, "dropped table"), example).
 		advise("If the store is gone for good, remove all its datanodes").
 		run("Otherwise start one, and let it delete objects. Then wait", cmdAwaitCatchUp)
 }
@@ -311,7 +312,7 @@ func StoreNotListed(waitsFor string) Problem {
 // TableDropsBlocked describes dropped tables whose cleanup is blocked by datanodes that are down.
 // node is one of those datanodes.
 func TableDropsBlocked(tables uint64, node metasrv.NodeID) Problem {
-	return notice("drop_blocked", "the removal of %s waits for datanodes that are down, such as node %d", plural(tables, "dropped table"), node).
+	return notice("drop_blocked", "the removal of %s waits for datanodes that are down, such as node %d", plural.Count(tables, "dropped table"), node).
 		suchAs(nodeSubject(node)).
 		run("Start that node again. If it is gone for good", fmt.Sprintf("metactl node remove %d --force", node))
 }

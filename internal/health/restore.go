@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/plural"
 	"github.com/metasrv/metasrv/internal/shell"
 )
 
@@ -19,7 +20,7 @@ func Quarantined(cluster uint64) Problem {
 // TablesOrphaned describes n tables that were created after the backup, and that the restore could
 // not rebuild from the datanodes.
 func TablesOrphaned(cluster, n uint64) Problem {
-	return degraded("orphaned_tables", "datanodes keep the replicas of %s that the restored state lacks", plural(n, "table")).
+	return degraded("orphaned_tables", "datanodes keep the replicas of %s that the restored state lacks", plural.Count(n, "table")).
 		inspect("Look at the reason and the ids", "metactl quarantine show").
 		run("To drop the rows of one of them", fmt.Sprintf("metactl quarantine end %d --accept-data-loss --table ID", cluster))
 }
@@ -27,7 +28,7 @@ func TablesOrphaned(cluster, n uint64) Problem {
 // TablesRenamed describes tables that a restore recovered under new names, because their original
 // names were taken.
 func TablesRenamed(names []string) Problem {
-	return notice("renamed_tables", "%s came back under another name after the restore, such as %s", plural(uint64(len(names)), "table"), names[0]).
+	return notice("renamed_tables", "%s came back under another name after the restore, such as %s", plural.Count(uint64(len(names)), "table"), names[0]).
 		suchAs(subjects(subjectTable, names)...).
 		inspect("All of them", "metactl quarantine show").
 		run("Either table may be the one that was in use, so compare their rows. Then give each the name that it should have",
@@ -57,7 +58,7 @@ func RebuildStillSet(id string) Problem {
 // itself. example is one of them.
 func RetainedTablesRestored(tables uint64, example metasrv.TableID) Problem {
 	return notice("retained_tables_restored", "the restored state has %s that may have been undropped later, so metasrv keeps the rows",
-		plural(tables, "dropped table")).
+		plural.Count(tables, "dropped table")).
 		suchAs(subject{subjectDroppedTable, fmt.Sprint(example)}).
 		inspect("List them", "metactl table list --dropped").
 		run("To use one", fmt.Sprintf("metactl table undrop --id %d", example)).

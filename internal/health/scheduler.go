@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/plural"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -40,7 +41,7 @@ func PolicyDowngraded(policy, reason string, retryAtMs int64) Problem {
 func NodesFlapping(node metasrv.NodeID, otherNodeCount int) Problem {
 	text := fmt.Sprintf("node %d has come back several times in a row, so no policy moves its regions or gives it region leaders", node)
 	if otherNodeCount > 0 {
-		text += ". The same holds for " + plural(uint64(otherNodeCount), "more node")
+		text += ". The same holds for " + plural.Count(uint64(otherNodeCount), "more node")
 	}
 	return notice("flapping_node", "%s", text).
 		suchAs(nodeSubject(node)).

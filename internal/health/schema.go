@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/plural"
 )
 
 // KindSchemaNotApplied is the kind of SchemaNotApplied.
@@ -14,7 +15,7 @@ const KindSchemaNotApplied = "schema_not_applied"
 func SchemaNotApplied(node metasrv.NodeID, region metasrv.RegionID, reason string, otherNodeCount int) Problem {
 	text := fmt.Sprintf("node %d can't apply the schema of table %d to region %s, and refuses requests that need it: %s", node, region.Table(), region, reason)
 	if otherNodeCount > 0 {
-		text += fmt.Sprintf(". Also affected: %s", plural(uint64(otherNodeCount), "more node"))
+		text += fmt.Sprintf(". Also affected: %s", plural.Count(uint64(otherNodeCount), "more node"))
 	}
 	return degraded(KindSchemaNotApplied, "%s", text).
 		suchAs(nodeSubject(node), regionSubject(region)).

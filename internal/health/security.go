@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/certs"
+	"github.com/metasrv/metasrv/internal/plural"
 	"github.com/metasrv/metasrv/internal/shell"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -96,7 +97,7 @@ func NodeTLSFailures(member, refusal string) Problem {
 func RestoredTokensUnconfirmed(callers []string) Problem {
 	n := uint64(len(callers))
 	return notice("unconfirmed_tokens", "%s of the restored state %s valid, even if revoked after the backup: %s",
-		plural(n, "token"), isOrAre(n), joinTruncated(callers)).
+		plural.Count(n, "token"), isOrAre(n), joinTruncated(callers)).
 		inspect("As an admin, look at them", "metactl token list").
 		run("Revoke again what was revoked", "metactl token revoke NAME").
 		run("Then confirm the others", "metactl token confirm")

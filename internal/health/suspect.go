@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/metasrv/metasrv/internal/nodehealth"
+	"github.com/metasrv/metasrv/internal/plural"
 )
 
 var kindOfCause = map[nodehealth.Cause]string{
@@ -84,7 +85,7 @@ func LinksFail(links []nodehealth.Link) Problem {
 func RequestsFail(n uint64, r nodehealth.FailingRegion) Problem {
 	text := fmt.Sprintf("the requests of frontend %s to region %s on node %d keep failing: %s", r.Frontend, r.Region, r.Node, r.Error)
 	if n > 1 {
-		text += ". Also affected: " + plural(n-1, "more region")
+		text += ". Also affected: " + plural.Count(n-1, "more region")
 	}
 	return degraded("failing_requests", "%s", text).
 		Since(r.Since).

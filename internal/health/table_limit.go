@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/plural"
 )
 
 // LimitNotEnforced describes a datanode that has replicas of a limited table, but enforces no
@@ -11,7 +12,7 @@ import (
 func LimitNotEnforced(node metasrv.NodeID, table metasrv.TableName, otherNodeCount int) Problem {
 	text := fmt.Sprintf("node %d enforces no throughput limits, so table %s can exceed its limit", node, table)
 	if otherNodeCount > 0 {
-		text += ". Limits have no effect on " + plural(uint64(otherNodeCount), "more node")
+		text += ". Limits have no effect on " + plural.Count(uint64(otherNodeCount), "more node")
 	}
 	return notice("limit_not_enforced", "%s", text).
 		suchAs(nodeSubject(node)).

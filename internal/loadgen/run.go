@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/metasrv/metasrv/internal/sleep"
 )
 
 // Op performs one operation. n is its sequence number across all clients, starting at 0 in the
@@ -203,16 +205,4 @@ func (r *runState) reportProgress(ctx context.Context) {
 }
 
 // Sleep waits for d. It returns false if ctx is done first.
-func Sleep(ctx context.Context, d time.Duration) bool {
-	if d <= 0 {
-		return ctx.Err() == nil
-	}
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
+func Sleep(ctx context.Context, d time.Duration) bool { return sleep.For(ctx, d) }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/internal/sleep"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
 )
@@ -31,7 +32,7 @@ type Source interface {
 // Run follows the limits and the datanodes of tables until ctx is done. Only Run changes the keys
 // of d.tables, so it reads them without the lock.
 func (d *Divider) Run(ctx context.Context, source Source, log *slog.Logger) {
-	for ok := true; ok; ok = sleep(ctx, restartDelay) {
+	for ok := true; ok; ok = sleep.For(ctx, restartDelay) {
 		if source.View().ClusterVersion() < catalog.LimitsMinVersion {
 			continue
 		}
@@ -43,7 +44,7 @@ func (d *Divider) Run(ctx context.Context, source Source, log *slog.Logger) {
 
 func (d *Divider) follow(ctx context.Context, source Source) error {
 	last, err := d.load(source.View())
-	for err == nil && sleep(ctx, batchDelay) {
+	for err == nil && sleep.For(ctx, batchDelay) {
 		last, err = d.catchUp(ctx, source, last)
 	}
 	return err
@@ -152,15 +153,5 @@ func (d *Divider) define(id metasrv.TableID, def definition) {
 			d.byNode[node] = map[metasrv.TableID]*table{}
 		}
 		d.byNode[node][id] = t
-	}
-}
-
-// sleep returns false if ctx is done first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
 	}
 }

@@ -2,19 +2,13 @@ package disk
 
 import (
 	"bytes"
-	"errors"
-	"os"
 	"time"
+
+	"github.com/metasrv/metasrv/internal/fsync"
 )
 
 // SyncDir makes new files and renames in a folder durable.
-func SyncDir(path string) error {
-	dir, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
-}
+func SyncDir(path string) error { return fsync.Dir(path) }
 
 // AllZero reports whether all bytes of b are zero. It compares b with itself shifted by one byte,
 // which is faster than a loop. Speed matters because raft blocks while megabytes are checked.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/sleep"
 	"github.com/metasrv/metasrv/internal/stops"
 	"github.com/metasrv/metasrv/internal/timers"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
@@ -220,11 +221,4 @@ func (t *Term) runDispatcher(ctx context.Context) {
 }
 
 // Pause sleeps for d. It returns false if ctx is cancelled first.
-func Pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
-}
+func Pause(ctx context.Context, d time.Duration) bool { return sleep.For(ctx, d) }

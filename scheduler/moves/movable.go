@@ -6,6 +6,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/plural"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/router"
 )
@@ -69,5 +70,5 @@ func (s *clusterSnapshot) checkDrainable(node metasrv.NodeID) error {
 	if current, _ := heartbeat.Registration(s.View, node); current.Group != "" {
 		advice = fmt.Sprintf("have another node write, stop this one and, when it is down, forget it with: metactl node remove %d --force", node)
 	}
-	return metasrv.ErrNodeKeepsNoLease.With("node %d has replicas of %s that can't be moved: %v; %s", node, plural(total, "region"), first, advice)
+	return metasrv.ErrNodeKeepsNoLease.With("node %d has replicas of %s that can't be moved: %v; %s", node, plural.Count(total, "region"), first, advice)
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/plural"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router"
@@ -66,11 +67,11 @@ func (removeNodePlanner) plan(d *Loop, obs *clusterSnapshot, r *storagepb.Proced
 		q.rescanDelay = minRescanDelay
 		return []proposal{{record: r, kind: storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, command: command}}, nil
 	case lost > 0 && !r.Spec.AcceptDataLoss:
-		return []proposal{rollbackProposal(r, fmt.Sprintf("node %d has the last in-sync replica of %s: give --accept-data-loss to remove it all the same", id, plural(lost, "region")))}, nil
+		return []proposal{rollbackProposal(r, fmt.Sprintf("node %d has the last in-sync replica of %s: give --accept-data-loss to remove it all the same", id, plural.Count(lost, "region")))}, nil
 	case waits > 0 || creating:
 		why := "a table that is being created has a replica there"
 		if waits > 0 {
-			why = plural(waits, "region") + " must get another leader first"
+			why = plural.Count(waits, "region") + " must get another leader first"
 		}
 		if paused := d.HaltReason(obs.View); paused != "" {
 			why += ", but " + paused

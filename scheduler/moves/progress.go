@@ -74,11 +74,3 @@ func (s *clusterSnapshot) appendLeaseExpiry(r *storagepb.ProcedureRecord, waitin
 	}
 	return fmt.Sprintf("%s; the last lease of node %d ends at %s", cmp.Or(waitingFor, "the end of a lease"), w.Node, observed.ClockTime(w.Until, s.Now))
 }
-
-// plural returns a number with its noun, in the plural unless the number is 1.
-func plural(n int, noun string) string {
-	if n != 1 {
-		noun += "s"
-	}
-	return fmt.Sprintf("%d %s", n, noun)
-}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/plural"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router"
@@ -46,7 +47,7 @@ func (s *clusterSnapshot) checkDrainHasCopySource(id metasrv.NodeID) error {
 	return metasrv.ErrLastReplica.With("node %d has sent no heartbeats for %s, and it has the last in-sync replica of %s (%s), which can't be copied. "+
 		"Start the node again, with its data folder, and drain it then. A node that is only cut off may still accept writes. "+
 		"Only if its data is lost for good: metactl node remove %d --force --accept-data-loss",
-		id, silence.Round(time.Second), plural(total, "region"), strings.Join(last, ", "), id)
+		id, silence.Round(time.Second), plural.Count(total, "region"), strings.Join(last, ", "), id)
 }
 
 // removeNodeSpec returns the procedure that removes a node. It returns an error if rows would be
@@ -77,16 +78,16 @@ func (s *clusterSnapshot) removeNodeSpec(r *metasrvpb.RemoveNode) (*storagepb.Pr
 	case !node.Down && placed == 0:
 		return nil, metasrv.ErrNodeNotDrained.With("node %d is there and may get replicas: stop it, or drain it first with: metactl node drain %d", id, id)
 	case !node.Down:
-		return nil, metasrv.ErrNodeNotDrained.With("node %d is not down and has %s: drain it first with: metactl node drain %d", id, plural(placed, "replica"), id)
+		return nil, metasrv.ErrNodeNotDrained.With("node %d is not down and has %s: drain it first with: metactl node drain %d", id, plural.Count(placed, "replica"), id)
 	case !r.GetForce():
-		return nil, metasrv.ErrNodeNotDrained.With("node %d is down and has %s: wait for the repair on other nodes, or remove it with --force", id, plural(placed, "replica"))
+		return nil, metasrv.ErrNodeNotDrained.With("node %d is down and has %s: wait for the repair on other nodes, or remove it with --force", id, plural.Count(placed, "replica"))
 	case r.GetAcceptDataLoss():
 		return spec, nil
 	}
 	last, total, err := s.regionsWithLastReplicaOn(id)
 	if err == nil && total > 0 {
 		err = metasrv.ErrLastReplica.With("node %d has the last in-sync replica of %s (%s): bring its disk back under the same id; "+
-			"to give up what only it has: --accept-data-loss", id, plural(total, "region"), strings.Join(last, ", "))
+			"to give up what only it has: --accept-data-loss", id, plural.Count(total, "region"), strings.Join(last, ", "))
 	}
 	return spec, err
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/plural"
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -272,9 +273,9 @@ func (s *clusterSnapshot) describeWait(r *storagepb.ProcedureRecord, left int) s
 	case left == 0:
 		text = "its end"
 	case running == 0:
-		text = plural(left, "replica")
+		text = plural.Count(left, "replica")
 	default:
-		text = fmt.Sprintf("%s, %d under way", plural(left, "replica"), running)
+		text = fmt.Sprintf("%s, %d under way", plural.Count(left, "replica"), running)
 	}
 	if why, is := s.loop.waitReasons.Load(r.Id); is {
 		text += fmt.Sprintf("; the next one can't be moved: %s", why)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/plural"
 	"github.com/metasrv/metasrv/router"
 )
 
@@ -124,7 +125,7 @@ func (d *electionBlockers) describe(s *inventoryScan) string {
 		text += ". The table was split, merged or truncated, and some of its regions are still unknown"
 	}
 	if d.unreportedRegions > 0 {
-		text += ". No datanode has reported rows of " + plural(d.unreportedRegions, "region")
+		text += ". No datanode has reported rows of " + plural.Count(d.unreportedRegions, "region")
 	}
 	if d.unreportedRegions > 0 && len(silent) == 0 {
 		text += ": only if they are lost for good, drop the table"
@@ -149,11 +150,4 @@ func formatNodes(nodes []metasrv.NodeID) string {
 		return fmt.Sprintf("nodes %s and %d more", strings.Join(names, ", "), len(nodes)-maxListedNodes)
 	}
 	return "nodes " + strings.Join(names, ", ")
-}
-
-func plural(n int, what string) string {
-	if n != 1 {
-		what += "s"
-	}
-	return fmt.Sprintf("%d %s", n, what)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/plural"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -196,7 +197,7 @@ func describeRowsAtRisk(replicas []reportedReplica) string {
 	for _, n := range rows {
 		total += n
 	}
-	text := fmt.Sprintf("all rows of %s on %s", plural(len(rows), "region"), formatNodes(nodes))
+	text := fmt.Sprintf("all rows of %s on %s", plural.Count(len(rows), "region"), formatNodes(nodes))
 	if total > 0 {
 		text += fmt.Sprintf(", about %d", total)
 	}

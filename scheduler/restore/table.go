@@ -8,6 +8,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/plural"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router"
@@ -249,5 +250,5 @@ func (l *tableLayout) inspectRegions(f *tableInspection) {
 }
 
 func describeForcedRegions(n uint32) string {
-	return fmt.Sprintf("rows of %s that only the missing replicas have", plural(int(n), "region"))
+	return fmt.Sprintf("rows of %s that only the missing replicas have", plural.Count(int(n), "region"))
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/internal/writeids"
 	"github.com/metasrv/metasrv/client/frontend"
+	"github.com/metasrv/metasrv/internal/sleep"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	"github.com/metasrv/metasrv/router/partition"
 )
@@ -156,7 +157,7 @@ func inherit(from []*frozenProgress, sources []source) (progress, *datanodepb.Sn
 // awaitSettled waits briefly until the source has applied its current log.
 func (s source) awaitSettled(ctx context.Context) {
 	for began, end := time.Now(), s.LogEnd(); !s.settle(end) && time.Since(began) < commitTimeout; {
-		if sleep(ctx, max(commitPollInterval, time.Since(began)/2)) != nil { // a wide table has many waiters
+		if !sleep.For(ctx, max(commitPollInterval, time.Since(began)/2)) { // a wide table has many waiters
 			return
 		}
 	}

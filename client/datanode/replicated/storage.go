@@ -19,6 +19,7 @@ import (
 
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
+	"github.com/metasrv/metasrv/internal/sleep"
 )
 
 const (
@@ -144,7 +145,7 @@ func (s *storage) maintain(ctx context.Context, work *sync.WaitGroup) {
 }
 
 func (s *storage) repeat(ctx context.Context, name string, job func() error) {
-	for failing := false; sleep(ctx, maintenanceInterval) == nil; {
+	for failing := false; sleep.For(ctx, maintenanceInterval); {
 		err := job()
 		if err != nil {
 			_ = s.folder.ProbeDisk() // on a full disk, that frees the reserve
@@ -154,14 +155,6 @@ func (s *storage) repeat(ctx context.Context, name string, job func() error) {
 		}
 		failing = err != nil
 	}
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return context.Cause(ctx)
 }
 
 func (s *storage) compactLog() error {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/frontend"
+	"github.com/metasrv/metasrv/internal/sleep"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -34,7 +35,7 @@ func CreateTable(ctx context.Context, f *frontend.Frontend, request *metasrvpb.C
 // registration is no reason for a call, because an operator may have dropped the table.
 func (n *Node[R]) keepShards(ctx context.Context) error {
 	for n.heartbeats.Incarnation() == 0 {
-		if !sleep(ctx, pollInterval) {
+		if !sleep.For(ctx, pollInterval) {
 			return nil
 		}
 	}
@@ -44,7 +45,7 @@ func (n *Node[R]) keepShards(ctx context.Context) error {
 			return err
 		}
 		for n.client.ClusterIncarnation() == incarnation {
-			if !sleep(ctx, restorePollInterval) {
+			if !sleep.For(ctx, restorePollInterval) {
 				return nil
 			}
 		}
@@ -75,7 +76,7 @@ func (n *Node[R]) createShards(ctx context.Context) error {
 		case pause == maxCreationPause && ctx.Err() == nil:
 			n.cfg.Logger.Warn("the table of the shards can't be created yet", "table", n.cfg.Service, "error", err)
 		}
-		if !sleep(ctx, pause) {
+		if !sleep.For(ctx, pause) {
 			return nil
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/internal/ping"
+	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -50,7 +51,7 @@ func (h *health) noteRequest() { h.update(func() { h.requestedAt = time.Now() })
 
 // watchStore probes the store until ctx is done.
 func (h *health) watchStore(ctx context.Context, store Store, id uint64, logger *slog.Logger) {
-	for pause, timeout := probeInterval, probeTimeout; sleep(ctx, pause); {
+	for pause, timeout := probeInterval, probeTimeout; sleep.For(ctx, pause); {
 		failing := pause != probeInterval
 		if !failing {
 			h.update(func() { h.probingSince = time.Now() })
@@ -95,7 +96,7 @@ func probeStore(ctx context.Context, store Store, id uint64) error {
 func (h *health) watchPeers(ctx context.Context, heartbeats *client.HeartbeatTask, pinger datanode.Pinger) {
 	var pings sync.WaitGroup
 	defer pings.Wait()
-	for sleep(ctx, ping.RoundInterval) {
+	for sleep.For(ctx, ping.RoundInterval) {
 		h.update(func() {
 			h.checkTickDelay()
 			h.tickedAt = time.Now()

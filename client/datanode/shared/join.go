@@ -13,6 +13,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/metasrv/metasrv/internal/sleep"
 )
 
 const (
@@ -54,7 +56,7 @@ func joinStore(ctx context.Context, store Store, wait bool, logger *slog.Logger)
 		case attempt >= joinAttempts:
 			logger.Warn("node waits for its shared store", "error", err)
 		}
-		if !sleep(ctx, min(time.Duration(attempt*attempt)*100*time.Millisecond, 5*time.Second)) {
+		if !sleep.For(ctx, min(time.Duration(attempt*attempt)*100*time.Millisecond, 5*time.Second)) {
 			return 0, ctx.Err()
 		}
 	}

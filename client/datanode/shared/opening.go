@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -139,7 +140,7 @@ func (o *opening[R]) awaitLeaseAndSlot() error {
 			return nil
 		}
 		n.openSlots.Release(1)
-		sleep(o.ctx, pollInterval)
+		sleep.For(o.ctx, pollInterval)
 	}
 }
 
@@ -170,14 +171,4 @@ func (o *opening[R]) checkLease() error {
 		return metasrv.ErrNoLease.With("this node has no lease from metasrv for region %s in epoch %d", o.info.Region, o.info.Epoch)
 	}
 	return nil
-}
-
-// sleep waits for d, and returns false if ctx is done first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }

@@ -133,13 +133,6 @@ func rounded(d time.Duration) time.Duration {
 	return d.Round(time.Second)
 }
 
-func plural(n int, noun string) string {
-	if n != 1 {
-		noun += "s"
-	}
-	return fmt.Sprintf("%d %s", n, noun)
-}
-
 // enumText returns the name of an enum value in lower case, without the prefix of its type.
 func enumText(value fmt.Stringer, prefix string) string {
 	return strings.ToLower(strings.TrimPrefix(value.String(), prefix))

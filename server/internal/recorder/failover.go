@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/plural"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/failover"
@@ -15,7 +16,7 @@ import (
 // TookOver implements failover.Observer.
 func (r *Recorder) TookOver(t failover.Takeover) {
 	took := t.Ended.Sub(t.Began)
-	regions := plural(t.Elected, "region") + " of " + plural(len(t.Tables), "table")
+	regions := plural.Count(t.Elected, "region") + " of " + plural.Count(len(t.Tables), "table")
 	duration := rounded(took).String()
 	if t.BeganEarlier || t.Leading < t.Elected {
 		duration = "at least " + duration
@@ -40,7 +41,7 @@ func (r *Recorder) TookOver(t failover.Takeover) {
 		{t.Leaderless, "could not fail over"},
 	} {
 		if fault.regions > 0 {
-			e.withSeverity(severityError).Event.Message += ". " + plural(fault.regions, "region") + " " + fault.text
+			e.withSeverity(severityError).Event.Message += ". " + plural.Count(fault.regions, "region") + " " + fault.text
 		}
 	}
 	var tables []uint64
@@ -60,7 +61,7 @@ func (r *Recorder) Recovered(regions []*metasrvpb.RegionRecovery) {
 		nodes, tables, names = append(nodes, region.NodeId), append(tables, uint64(id.Table())), append(names, id.String())
 	}
 	e := newEvent(classCluster, "regions_recovered", "an operator accepted the loss of rows, and recovered %s: %s",
-		plural(len(regions), "region"), strings.Join(names, ", "))
+		plural.Count(len(regions), "region"), strings.Join(names, ", "))
 	e.Event.Regions = uint64(len(regions))
 	r.queue.add(e.withSeverity(severityError).withNodes(nodes...).withTables(r.term.View(), tables...))
 }

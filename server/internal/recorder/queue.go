@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/metasrv/metasrv/internal/plural"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -109,6 +110,6 @@ func (e event) merge(others []event) event {
 	}
 	e.TableIds = union(e.TableIds, tables)
 	e.Event.Merged = uint64(len(others))
-	e.Event.Message += fmt.Sprintf(" (and %s)", plural(len(others), "similar event"))
+	e.Event.Message += fmt.Sprintf(" (and %s)", plural.Count(len(others), "similar event"))
 	return e.withNodes(nodes...)
 }
