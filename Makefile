@@ -279,15 +279,29 @@ mixed-scenarios: ## Check the scheduler on 200 generated clusters and loads (SCH
 .PHONY: broken
 broken: broken-members broken-regions broken-datanodes ## Check that the fault tests catch members and datanodes that lack a guard
 
-.PHONY: vet-broken
-vet-broken:
-	$(GO) vet -tags broken ./cmd/metasrv/sim
-	$(GO) vet -C examples/tsdb -tags broken ./datanode ./store
+# Each fault of internal/devtools/broken is a folder with an overlay for the go command.
+OVERLAYS = $(BIN)/overlays
 
+.PHONY: overlays
+overlays:
+	@rm -rf $(OVERLAYS)
+	$(GO) run ./internal/devtools/broken $(OVERLAYS)
+
+.PHONY: vet-broken
+vet-broken: overlays
+	@for fault in $(OVERLAYS)/members/*; do $(GO) build -overlay $$fault/overlay.json ./raftfsm; done
+	for fault in $(OVERLAYS)/datanodes/*; do $(GO) build -C examples/tsdb -overlay $$fault/overlay.json ./datanode; done
+
+# FAULTS="clock once" selects faults.
 .PHONY: broken-members
-broken-members:
+broken-members: overlays
 	@$(NEW_SEED)
-	$(GO) test -tags broken -count=1 -v -timeout 0 -run '^TestCheckerBites$$' ./cmd/metasrv/sim
+	failed=
+	for fault in $(or $(FAULTS),$$(ls $(OVERLAYS)/members)); do
+	  $(GO) test -overlay $(OVERLAYS)/members/$$fault/overlay.json -vet=off -count=1 -v -timeout 0 \
+	    -run '^TestCheckerBites$$' ./cmd/metasrv/sim -broken $$fault || failed=1
+	done
+	[ -z "$$failed" ]
 
 .PHONY: broken-regions
 broken-regions:
@@ -309,7 +323,7 @@ soak: ## Disturb real processes for DURATION (such as 1h) from SEED, and check w
 	@$(NEW_SEED)
 	DURATION=$(DURATION) $(GO) test -count=1 -v -timeout 0 -run TestSoak ./cmd/metasrv/e2e
 
-# make chaos also runs datanodes that lack these fences (build tag broken), and expects that it
+# make chaos also runs datanodes that lack these fences, and expects that it
 # finds lost or wrong rows. FENCES="in-sync epoch" tries both. Without the fence "epoch", that can
 # take several minutes, so make fences checks it. SEED repeats a run without these datanodes.
 # FIRST is the seed of a run with them.
@@ -336,9 +350,9 @@ chaos-replay: build ## Repeat the chaos runs that once failed
 	[ -z "$$failed" ]
 
 .PHONY: broken-datanodes
-broken-datanodes: build
-	@cd examples/tsdb && $(GO) build -tags broken -o $(BIN)/tsdb-broken ./cmd/tsdb
-	for fence in $(FENCES); do
+broken-datanodes: build overlays
+	@for fence in $(FENCES); do
+	  $(GO) build -C examples/tsdb -overlay $(OVERLAYS)/datanodes/$$fence/overlay.json -o $(BIN)/tsdb-broken ./cmd/tsdb
 	  echo "datanodes without the fence $$fence must be caught"
 	  faults=(-only 'pause datanode' -faults 300)
 	  [ "$$fence" = epoch ] || faults=(-only 'metasrv outage' -faults 10)

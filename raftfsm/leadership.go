@@ -8,7 +8,6 @@ import (
 	"time"
 
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
-	"github.com/metasrv/metasrv/raftfsm/internal/broken"
 	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
@@ -137,9 +136,6 @@ func (n *Node) establishTerm(ctx context.Context) (Leadership, error) {
 			continue // the leadership was lost and won again in between
 		}
 		base, since := n.fsm.Applied.Position().Now, time.Now()
-		if broken.Has("clock") {
-			base += state.LeaderTime(time.Hour.Milliseconds()) // injected bug: simulate a skewed wall clock
-		}
 		return Leadership{Term: term, Now: func() state.LeaderTime {
 			return base + state.LeaderTime(time.Since(since).Milliseconds())
 		}}, nil

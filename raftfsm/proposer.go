@@ -11,7 +11,6 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/raftfsm/disk"
-	"github.com/metasrv/metasrv/raftfsm/internal/broken"
 	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -190,9 +189,6 @@ func (n *Node) propose(ctx context.Context, proposal *state.Proposal) (*batch, i
 	}
 	if err := n.versions.checkProposal(proposal); err != nil {
 		return nil, 0, err
-	}
-	if broken.Has("once") {
-		proposal.ID = nil
 	}
 	b, position, err := n.proposer.add(ctx, proposal)
 	if err != nil {

@@ -8,7 +8,6 @@ import (
 
 	"github.com/metasrv/metasrv"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
-	"github.com/metasrv/metasrv/raftfsm/internal/broken"
 	"github.com/metasrv/metasrv/raftfsm/internal/clock"
 	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
 	"github.com/metasrv/metasrv/raftfsm/machine"
@@ -42,11 +41,8 @@ type readIndex struct {
 // barrier waits until this member has applied all commands acknowledged before the call. It is
 // Node.ReadBarrier without the cost of creating a view.
 func (ri *readIndex) barrier(ctx context.Context) error {
-	switch {
-	case ri.leader.isLeader() || ri.group.raft.State() == raft.Leader:
+	if ri.leader.isLeader() || ri.group.raft.State() == raft.Leader {
 		return ri.leaderBarrier(ctx)
-	case broken.Has("follower"):
-		return nil
 	}
 	return ri.awaitRound(ctx, ri.followerRounds.joinNextRound(ri.runFollowerRound))
 }
@@ -150,9 +146,6 @@ func (ri *readIndex) runLeaderRound(r *readIndexRound) {
 		return
 	}
 	r.index = ri.group.commitIndex()
-	if broken.Has("proof") {
-		return
-	}
 	if r.err = ri.confirmLeadership(ri.life.ctx, l.Term); r.err == nil {
 		ri.recordFreshnessIfApplied(r)
 	}

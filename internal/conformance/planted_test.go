@@ -90,7 +90,8 @@ var sharedFaults = map[string]fault{
 
 func (f fault) writeOverlay(t *testing.T) string {
 	t.Helper()
-	overlay, err := mutation.WriteOverlay(t.TempDir(), filepath.Join("../../client/datanode", f.file), f.original, f.faulty)
+	edit := mutation.Edit{File: filepath.Join("../../client/datanode", f.file), Original: f.original, Mutated: f.faulty}
+	overlay, err := mutation.WriteOverlay(t.TempDir(), edit)
 	if err != nil {
 		t.Fatal(err)
 	}

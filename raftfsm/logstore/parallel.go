@@ -9,7 +9,6 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/raftfsm/disk"
-	"github.com/metasrv/metasrv/raftfsm/internal/broken"
 )
 
 // A metasrv leader writes an entry to its own log in parallel with replicating it (Ongaro,
@@ -66,7 +65,7 @@ func (s *Store) mayStoreInParallel(logs []*raft.Log) bool {
 // membership change. Checking the first entry is enough, because raft never batches membership
 // changes.
 func (s *Store) isLeaderConfigChange(logs []*raft.Log) bool {
-	return s.IsLeading() && logs[0].Type == raft.LogConfiguration && !broken.Has("configuration")
+	return s.IsLeading() && logs[0].Type == raft.LogConfiguration
 }
 
 // IsLeading reports whether this member is the raft leader.

@@ -5,8 +5,6 @@ import (
 	"fmt"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/metasrv/metasrv/raftfsm/internal/broken"
 )
 
 // This file works around two replication bugs in raft v1.7.3. Both can lose acknowledged writes or
@@ -27,9 +25,7 @@ var ErrTermOver = errors.New("not sent, because this member has entered a newer 
 
 // capCommitIndex caps the commit index in req at the last entry that req covers.
 func capCommitIndex(req *raft.AppendEntriesRequest) {
-	if !broken.Has("commit") {
-		req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)))
-	}
+	req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)))
 }
 
 // checkAppendEntries validates an incoming AppendEntries request and caps its commit index. Indexes
@@ -41,9 +37,6 @@ func checkAppendEntries(rpc raft.RPC) error {
 		return nil
 	}
 	capCommitIndex(req)
-	if broken.Has("mixed") {
-		return nil
-	}
 	index, term := req.PrevLogEntry, req.PrevLogTerm
 	for _, entry := range req.Entries {
 		if entry.Index != index+1 || entry.Term < term || entry.Term > req.Term {

@@ -13,7 +13,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/metasrv/metasrv/raftfsm/disk"
-	"github.com/metasrv/metasrv/raftfsm/internal/broken"
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
@@ -117,7 +116,7 @@ func (t *Transport) Consumer() <-chan raft.RPC { return t.inbox.toRaft }
 // isCurrentTerm reports whether term is this member's current term.
 func (t *Transport) isCurrentTerm(term uint64) bool {
 	now := t.term.Load()
-	return broken.Has("mixed") || now != nil && (*now)() == term
+	return now != nil && (*now)() == term
 }
 
 // isPastTerm reports whether term is older than this member's current term. It returns true while

@@ -1,8 +1,7 @@
-//go:build broken
-
 package sim
 
 import (
+	"flag"
 	"os"
 	"slices"
 	"strings"
@@ -12,14 +11,19 @@ import (
 	"github.com/metasrv/metasrv/internal/devtools/seed"
 )
 
+var plantedFault = flag.String("broken", "", "the `fault` of internal/devtools/broken that this build has")
+
 // maxSchedulesPerFault is the number of schedules within which each fault must be found. Only
 // schedules that can show the fault count. The limit is ample, because the order of goroutines is
 // not in the seed.
 const maxSchedulesPerFault = 3000
 
-// A check is worth something only if it can fail. Each of these builds has one fault, which the
-// check must find.
+// A check is worth something only if it can fail. make broken-members builds this test once with
+// each fault, which the check must find.
 func TestCheckerBites(t *testing.T) {
+	if *plantedFault == "" {
+		t.Skip("needs a build with a fault; run make broken")
+	}
 	illegal := func(r *linear.Report) bool { return len(r.NonLinearizable) > 0 }
 	executed := func(r *linear.Report) bool {
 		return illegal(r) || says(r, "has executed up to", "has another state", "would answer wrongly")
@@ -38,7 +42,7 @@ func TestCheckerBites(t *testing.T) {
 	restarted := func(s schedule) bool { return often(s, "crash", "crash and restart at once") }
 	operated := func(s schedule) bool { return s.hasOperator }
 	large := func(s schedule) bool { return s.large && len(s.kinds) <= 3 }
-	for fault, test := range map[string]struct {
+	tests := map[string]struct {
 		what string
 		seen func(*linear.Report) bool
 		// in reports whether a schedule can show the fault.
@@ -53,27 +57,27 @@ func TestCheckerBites(t *testing.T) {
 		"commit":        {"a member executes entries that nobody has committed", executed, deposed},
 		"configuration": {"a refused change of the members takes effect later", members, operated},
 		"mixed":         {"a message has entries of two logs", func(r *linear.Report) bool { return says(r, "doesn't match the logs of other members") }, large},
-	} {
-		t.Run(fault, func(t *testing.T) {
-			t.Setenv("METASRV_BROKEN", fault)
-			if os.Getenv("LINEAR_OUT") == "" {
-				t.Setenv("LINEAR_OUT", t.TempDir())
-			}
-			first, tried := seed.Base(t), 0
-			for n := first; tried < maxSchedulesPerFault; n++ {
-				s := newSchedule(n)
-				if !test.in(s) {
-					continue
-				}
-				tried++
-				if r := runAndCheck(t, s); test.seen(r) {
-					t.Logf("%s: found in schedule %d, after %d schedules: %s", test.what, n, tried, r)
-					return
-				}
-			}
-			t.Fatalf("%s: not found in %d schedules from seed %d on", test.what, tried, first)
-		})
 	}
+	test, ok := tests[*plantedFault]
+	if !ok {
+		t.Fatalf("there is no fault %q", *plantedFault)
+	}
+	if os.Getenv("LINEAR_OUT") == "" {
+		t.Setenv("LINEAR_OUT", t.TempDir())
+	}
+	first, tried := seed.Base(t), 0
+	for n := first; tried < maxSchedulesPerFault; n++ {
+		s := newSchedule(n)
+		if !test.in(s) {
+			continue
+		}
+		tried++
+		if r := runAndCheck(t, s); test.seen(r) {
+			t.Logf("%s: found in schedule %d, after %d schedules: %s", test.what, n, tried, r)
+			return
+		}
+	}
+	t.Fatalf("%s: not found in %d schedules from seed %d on", test.what, tried, first)
 }
 
 // says reports whether any problem in the report contains one of the texts.

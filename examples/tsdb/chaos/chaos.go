@@ -315,7 +315,7 @@ func (c *chaosRun) start(ctx context.Context) (err error) {
 			return err
 		}
 		d.Zone = fmt.Sprintf("zone-%d", d.ID%3)
-		d.Journal, d.Environment = c.journalFile(d.ID), []string{"TSDB_BROKEN=" + c.disabledCheck}
+		d.Journal = c.journalFile(d.ID)
 	}
 	first := c.cluster.Datanodes
 	if c.isUpgrade() {

@@ -46,7 +46,7 @@ type config struct {
 	// faultFilter is a comma-separated list of name prefixes that selects the faults to inject.
 	faultFilter string
 	// disabledCheck is the safety check ("in-sync" or "epoch") that datanodes skip, to prove that
-	// the run detects the resulting violations. It needs the build tag "broken".
+	// the run detects the resulting violations. make broken-datanodes builds such datanodes.
 	disabledCheck string
 	// slack extends every recovery deadline.
 	slack time.Duration
@@ -170,7 +170,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	flags.DurationVar(&c.duration, "duration", time.Minute, "how long the cluster is disturbed")
 	flags.IntVar(&c.maxFaults, "faults", 0, "end after this many faults; then the time is limited only if -duration is given too")
 	flags.StringVar(&c.faultFilter, "only", "", "make only the faults whose names begin like this, or like one of several: 'empty disk,drain'")
-	flags.StringVar(&c.disabledCheck, "broken", "", "fence that datanodes leave out: in-sync, epoch (needs a tsdb that was built with the tag broken)")
+	flags.StringVar(&c.disabledCheck, "broken", "", "fence that datanodes leave out: in-sync, epoch (needs a tsdb that make broken-datanodes has built)")
 	flags.BoolVar(&c.balance, "balance", false, "have metasrv move regions because of their load meanwhile, between datanodes of unequal speed")
 	slack := flags.Duration("slack", 0, "like -extra-time, but also with longer leases and elections, for a machine that is overloaded")
 	extra := flags.Duration("extra-time", 0, "how much longer the cluster may take to recover")

@@ -70,9 +70,6 @@ func (s *Service) Replicate(ctx context.Context, request *tsdbpb.ReplicateReques
 		Records:  request.GetRecords(), Committed: request.GetCommittedSeq(),
 	}
 	route.LogSequence = new(t.Previous.Seq + uint64(len(t.Records)))
-	if own := r.State().LeaderEpoch; t.Epoch < own && isFenceDisabled("epoch") {
-		route.LeaderEpoch = own + 1
-	}
 	var matched bool
 	var hint store.Position
 	ack, err := s.manager.Follow(ctx, route, func() (err error) {

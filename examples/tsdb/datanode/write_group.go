@@ -192,9 +192,6 @@ func (g *region) commitWriteGroup(ctx context.Context, group []*pendingWrite) (o
 		return err
 	})
 	reached.replicationEnd = time.Now()
-	if errors.Is(err, kit.ErrFollowerFailed) && out != nil && isFenceDisabled("in-sync") {
-		err = nil
-	}
 	if err == nil {
 		err = g.service.journal.recordAcks(reached.storeStart, g.replica, route.GetLeaderEpoch(), out.Seqs, writes)
 	}

@@ -79,7 +79,7 @@ func (r *Replica) Replay(ctx context.Context, t LogBatch) (matched bool, hint Po
 // acceptLeaderEpoch updates s to follow the leader of epoch, demoting a former leader. It returns
 // ErrStaleEpoch if epoch is outdated.
 func acceptLeaderEpoch(s *State, epoch uint64) error {
-	if epoch < s.LeaderEpoch && !isFenceDisabled("epoch") {
+	if epoch < s.LeaderEpoch {
 		return fmt.Errorf("%w: %d, the replica has %d", ErrStaleEpoch, epoch, s.LeaderEpoch)
 	}
 	if s.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER {

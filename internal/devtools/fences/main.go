@@ -288,7 +288,7 @@ func (f safetyCheck) runWithCheckRemoved(ctx context.Context, flags ...string) (
 // writeOverlay writes the mutated source file to dir, and returns the path to pass to go test
 // -overlay.
 func (f safetyCheck) writeOverlay(dir string) (overlay string, err error) {
-	return mutation.WriteOverlay(dir, filepath.Join(f.module, f.file), f.original, f.mutated)
+	return mutation.WriteOverlay(dir, mutation.Edit{File: filepath.Join(f.module, f.file), Original: f.original, Mutated: f.mutated})
 }
 
 // run runs the test and returns its output. The error is nil if the test passes.

@@ -10,7 +10,6 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/raftfsm/disk"
-	"github.com/metasrv/metasrv/raftfsm/internal/broken"
 	"github.com/metasrv/metasrv/raftfsm/internal/checkpoint"
 )
 
@@ -202,24 +201,11 @@ func (cp *Checkpointer) writeCheckpoint() (bool, error) {
 	return true, cp.err
 }
 
-// withInjectedBug returns s unchanged in normal builds. In test builds with the injected bug
-// "cut", it returns an inconsistent state: the current values with the older log index of s.
-func (cp *Checkpointer) withInjectedBug(s *checkpoint.State) *checkpoint.State {
-	if !broken.Has("cut") {
-		return s
-	}
-	return &checkpoint.State{
-		View:               cp.fsm.Applied.Load().View.WithPosition(s.View.Position()),
-		Configuration:      s.Configuration,
-		ConfigurationIndex: s.ConfigurationIndex,
-	}
-}
-
 // write writes a checkpoint to the disk.
 func (cp *Checkpointer) write(a *checkpoint.State, keys []string, work flushBacklog) error {
 	path := cp.file.Path()
 	call := cp.watchdog.Begin("the flush to "+path, extraFlushTimeout(len(keys), work.bytes))
-	err := cp.wrapWrite(func() error { return cp.file.Write(cp.withInjectedBug(a), keys) })
+	err := cp.wrapWrite(func() error { return cp.file.Write(a, keys) })
 	call.End()
 	switch {
 	case err == nil:

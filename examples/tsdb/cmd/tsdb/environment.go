@@ -44,9 +44,9 @@ var kubernetesServiceEnv = regexp.MustCompile(
 	`^\w+(_SERVICE_HOST|_SERVICE_PORT(_\w+)?|_PORT_\d+_(TCP|UDP|SCTP)_(PROTO|PORT|ADDR))=|^\w+_PORT(_\d+_(TCP|UDP|SCTP))?=\w+://`)
 
 // unknownEnvWarnings returns a warning for each TSDB_* variable that matches no flag. It exempts
-// TSDB_VERSION (used by container image builds) and TSDB_BROKEN (used for fault injection).
+// TSDB_VERSION, which builds of container images use.
 func unknownEnvWarnings(root *cobra.Command, environ []string) []string {
-	known := []string{envName("version"), envName("broken")}
+	known := []string{envName("version")}
 	// Register each variable as a dummy command, to reuse Cobra's "did you mean" suggestions.
 	variables := &cobra.Command{SuggestionsMinimumDistance: 2}
 	for _, cmd := range root.Commands() {
