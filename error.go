@@ -74,20 +74,31 @@ func InvalidArgument(field, format string, args ...any) *Error {
 	return e
 }
 
-// Errors of metasrv. Compare them with errors.Is.
+// Errors of metasrv. Compare them with errors.Is. make docs copies the comments to docs/errors.md.
 var (
+	// ErrInvalidArgument: the request is invalid. The error names the field, if one is at fault.
 	ErrInvalidArgument = defineError(KindInvalidArgument, "INVALID_ARGUMENT")
 
+	// ErrCatalogNotFound: the catalog does not exist.
 	ErrCatalogNotFound = defineError(KindNotFound, "CATALOG_NOT_FOUND")
-	ErrCatalogExists   = defineError(KindAlreadyExists, "CATALOG_ALREADY_EXISTS")
+	// ErrCatalogExists: a catalog already has the name.
+	ErrCatalogExists = defineError(KindAlreadyExists, "CATALOG_ALREADY_EXISTS")
+	// ErrCatalogNotEmpty: the catalog can't be dropped, because it has schemas.
 	ErrCatalogNotEmpty = defineError(KindFailedPrecondition, "CATALOG_NOT_EMPTY")
-	ErrSchemaNotFound  = defineError(KindNotFound, "SCHEMA_NOT_FOUND")
-	ErrSchemaExists    = defineError(KindAlreadyExists, "SCHEMA_ALREADY_EXISTS")
-	ErrSchemaNotEmpty  = defineError(KindFailedPrecondition, "SCHEMA_NOT_EMPTY")
-	ErrTableNotFound   = defineError(KindNotFound, "TABLE_NOT_FOUND")
-	ErrTableExists     = defineError(KindAlreadyExists, "TABLE_ALREADY_EXISTS")
-	ErrColumnNotFound  = defineError(KindNotFound, "COLUMN_NOT_FOUND")
-	ErrColumnExists    = defineError(KindAlreadyExists, "COLUMN_ALREADY_EXISTS")
+	// ErrSchemaNotFound: the schema does not exist.
+	ErrSchemaNotFound = defineError(KindNotFound, "SCHEMA_NOT_FOUND")
+	// ErrSchemaExists: a schema of the catalog already has the name.
+	ErrSchemaExists = defineError(KindAlreadyExists, "SCHEMA_ALREADY_EXISTS")
+	// ErrSchemaNotEmpty: the schema can't be dropped, because it has tables.
+	ErrSchemaNotEmpty = defineError(KindFailedPrecondition, "SCHEMA_NOT_EMPTY")
+	// ErrTableNotFound: the table does not exist.
+	ErrTableNotFound = defineError(KindNotFound, "TABLE_NOT_FOUND")
+	// ErrTableExists: a table with the name exists, or is being created.
+	ErrTableExists = defineError(KindAlreadyExists, "TABLE_ALREADY_EXISTS")
+	// ErrColumnNotFound: the table does not have the column.
+	ErrColumnNotFound = defineError(KindNotFound, "COLUMN_NOT_FOUND")
+	// ErrColumnExists: a column of the table already has the name.
+	ErrColumnExists = defineError(KindAlreadyExists, "COLUMN_ALREADY_EXISTS")
 	// ErrSchemaNotRestored: datanodes may have a newer schema than the restored table.
 	ErrSchemaNotRestored = defineError(KindFailedPrecondition, "SCHEMA_NOT_RESTORED")
 	// ErrSchemaVersionChanged: the schema has changed since it was read.
@@ -144,7 +155,8 @@ var (
 	// ErrNodesNotHeard: a new metasrv leader is still waiting for the first heartbeats from
 	// registered datanodes.
 	ErrNodesNotHeard = defineError(KindUnavailable, "NODES_NOT_HEARD")
-	ErrNodeNotFound  = defineError(KindNotFound, "NODE_NOT_FOUND")
+	// ErrNodeNotFound: the node is not registered.
+	ErrNodeNotFound = defineError(KindNotFound, "NODE_NOT_FOUND")
 	// ErrStaleIncarnation: a newer process has registered with the same node id.
 	ErrStaleIncarnation = defineError(KindFailedPrecondition, "STALE_INCARNATION")
 	// ErrNodeIDTaken: another live process is using the node id.
@@ -217,8 +229,10 @@ var (
 	// ErrPermissionDenied: the caller's role does not allow the request, or the caller may not act
 	// as the node in the request.
 	ErrPermissionDenied = defineError(KindPermissionDenied, "PERMISSION_DENIED")
-	ErrTokenNotFound    = defineError(KindNotFound, "TOKEN_NOT_FOUND")
-	ErrTokenExists      = defineError(KindAlreadyExists, "TOKEN_ALREADY_EXISTS")
+	// ErrTokenNotFound: the auth token does not exist.
+	ErrTokenNotFound = defineError(KindNotFound, "TOKEN_NOT_FOUND")
+	// ErrTokenExists: an auth token already has the name or the secret.
+	ErrTokenExists = defineError(KindAlreadyExists, "TOKEN_ALREADY_EXISTS")
 	// ErrTooManyTokens: the limit on the number of auth tokens is reached.
 	ErrTooManyTokens = defineError(KindResourceExhausted, "TOO_MANY_TOKENS")
 	// ErrAuthDisabled: the request needs a metasrv leader that runs with --auth.
@@ -263,9 +277,11 @@ var (
 	ErrSlowWatcher = defineError(KindResourceExhausted, "SLOW_WATCHER")
 	// ErrTooLarge: the response would exceed the maximum size of a message. Request less data at a
 	// time.
-	ErrTooLarge       = defineError(KindResourceExhausted, "TOO_LARGE")
+	ErrTooLarge = defineError(KindResourceExhausted, "TOO_LARGE")
+	// ErrMemberNotFound: the cluster does not have the member.
 	ErrMemberNotFound = defineError(KindNotFound, "MEMBER_NOT_FOUND")
-	ErrMemberExists   = defineError(KindAlreadyExists, "MEMBER_ALREADY_EXISTS")
+	// ErrMemberExists: a member already has the id or the address.
+	ErrMemberExists = defineError(KindAlreadyExists, "MEMBER_ALREADY_EXISTS")
 	// ErrMemberRemoved: the id belonged to a member that was removed. Member ids are never reused.
 	ErrMemberRemoved = defineError(KindFailedPrecondition, "MEMBER_REMOVED")
 	// ErrMemberNotCaughtUp: the member does not respond, or its log is too far behind for it to
@@ -279,7 +295,8 @@ var (
 	ErrNotTransferred = defineError(KindFailedPrecondition, "LEADERSHIP_NOT_TRANSFERRED")
 	// ErrClusterMismatch: the caller belongs to another cluster.
 	ErrClusterMismatch = defineError(KindFailedPrecondition, "CLUSTER_MISMATCH")
-	ErrInternal        = defineError(KindInternal, "INTERNAL")
+	// ErrInternal: the member has a bug or is broken. A write may have been executed.
+	ErrInternal = defineError(KindInternal, "INTERNAL")
 )
 
 var kindByReason = map[string]Kind{}

@@ -17,7 +17,7 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// ErrThrottled matches every ThrottledError in errors.Is.
+// ErrThrottled: the table is at its throughput limit. It matches every ThrottledError in errors.Is.
 var ErrThrottled = &metasrv.Error{Kind: metasrv.KindResourceExhausted, Reason: "THROTTLED"}
 
 // ThrottledError means that a datanode has refused a request, because its table is at its limit.

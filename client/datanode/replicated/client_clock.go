@@ -12,7 +12,7 @@ import (
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
-// errClockDiffers ends a write that can't be retried safely. It may still take effect.
+// errClockDiffers ends a write that can't be retried safely. The write may still take effect.
 var errClockDiffers = &metasrv.Error{Kind: metasrv.KindFailedPrecondition, Reason: "CLOCK_DIFFERS"}
 
 // nodeClocks has how far the clocks of datanodes are ahead, in milliseconds. It learns that from
