@@ -1,5 +1,5 @@
 // Package metasrv defines what all parts of the metadata server share: ids, names, and the errors
 // that callers can handle. It depends only on the standard library.
 //
-// ARCHITECTURE.md describes the other packages.
+// docs/packages.md lists the other packages.
 package metasrv

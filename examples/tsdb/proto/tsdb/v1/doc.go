@@ -1,0 +1,2 @@
+// Package tsdbpb has the messages and services of tsdb's datanodes.
+package tsdbpb

@@ -1,0 +1,2 @@
+// Package datanodepb has the optional protocols of datanodes: requests for rows, and replication.
+package datanodepb
