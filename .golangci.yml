@@ -18,7 +18,6 @@ linters:
   default: none
   enable:
     - bodyclose
-    - depguard
     - errcheck
     - errorlint
     - forbidigo
@@ -129,32 +128,9 @@ linters:
     unparam:
       check-exported: false
 
-    depguard:
-      rules:
-        # The scope of these two is that of the forbidigo rule on time below and of tools/lint/purity.
-        pure:
-          files: &pure
-            - "${config-path}/{catalog,router,kv,lock,config,auth,internal/watermark,raftfsm/machine,scheduler/decision}/**"
-            - "${config-path}/{heartbeat,scheduler,procedure,audit}/{apply,applier,record,keys,kind}*.go"
-            - "!$test"
-          deny:
-            - {pkg: math/rand, desc: "apply code is pure: random numbers come in with the command"}
-            - {pkg: crypto/rand, desc: "apply code is pure: random numbers come in with the command"}
-            - {pkg: hash/maphash, desc: "apply code is pure: maphash has another seed in each process"}
-            - {pkg: os, desc: "apply code is pure: no I/O"}
-            - {pkg: io/fs, desc: "apply code is pure: no I/O"}
-            - {pkg: net, desc: "apply code is pure: no I/O"}
-            - {pkg: syscall, desc: "apply code is pure: no I/O"}
-            - {pkg: log, desc: "apply code is pure: return an error, the caller logs"}
-            - {pkg: runtime, desc: "apply code is pure: members differ in it"}
-            - {pkg: unsafe, desc: "apply code is pure"}
-
     forbidigo:
       analyze-types: true
       forbid:
-        - pattern: ^time\.(Now|Since|Until|Sleep|After|AfterFunc|Tick|NewTimer|NewTicker|Local)$
-          pkg: ^time$
-          msg: "apply code is pure: time comes in with the command"
         - pattern: ^(os\.Exit|log\.(Fatal|Panic).*)$
           msg: return an error; only main ends the process
         - pattern: ^rapid\.(Check|MakeCheck)$
@@ -168,10 +144,6 @@ linters:
       # Comments wrap at 100 columns. Lines of code may be longer.
       - linters: [lll]
         source: ^\s*([^/\s]|/[^/]|//(go:|nolint))
-      # What is pure is listed once more because forbidigo has no files of its own.
-      - path-except: ^(catalog|router|kv|lock|config|auth|internal/watermark|raftfsm/machine|scheduler/decision)/|^(heartbeat|procedure|audit|internal/events|internal/quota|internal/timers|internal/stops)/(apply|applier|record|keys|kind)[^/]*\.go$
-        linters: [forbidigo]
-        text: apply code is pure
       - path-except: ^cmd/metactl/
         linters: [forbidigo]
         text: metactl writes by its printer
@@ -182,7 +154,7 @@ linters:
         linters: [errcheck, funlen, unparam, bodyclose]
       - path: _test\.go$
         linters: [forbidigo]
-        text: apply code is pure|only main ends the process|metactl writes by its printer
+        text: only main ends the process|metactl writes by its printer
       - path: (^|/)main(_test)?\.go$
         linters: [forbidigo]
         text: only main ends the process

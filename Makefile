@@ -682,12 +682,12 @@ check-nolint: ## Fail if a nolint comment names a linter that is not enabled
 	fi
 
 .PHONY: lint
-lint: check-nolint ## Lint all modules: bugs, dependency directions, purity of apply code
+lint: check-nolint ## Lint all modules: bugs, style, purity of apply code
 	$(call each-module,$(GO) vet ./...)
 	$(call each-module,$(GOLANGCI) run --config $(LINT_CONFIG) ./...,$(TOOL_MODULES))
 	$(GO) test -C tools/lint ./purity
 	$(GO) build -C tools/lint -o $(BIN)/purity ./purity
-	$(BIN)/purity -test=false ./...
+	$(BIN)/purity ./...
 
 .PHONY: tidy-check
 tidy-check: ## Fail if go mod tidy would change a go.mod or go.sum

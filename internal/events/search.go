@@ -54,6 +54,7 @@ func (f Filter) matches(r *storagepb.EventRecord, tables map[uint64]bool) bool {
 }
 
 func isAboutAny(r *storagepb.EventRecord, tables map[uint64]bool) bool {
+	//purity:allow the result is the same in every order
 	for id := range tables {
 		if i, found := slices.BinarySearch(r.TableIds, id); found || r.TablesAreARange && i == 1 {
 			return true

@@ -183,6 +183,7 @@ func (m *Monitor) expiryNotices(now time.Time) (notices []health.Problem) {
 func RestoredTokenNotices(v state.View) []string { return health.Texts(restoredTokenNotices(v)) }
 
 func restoredTokenNotices(v state.View) []health.Problem {
+	//purity:allow a restore only prints these notices, and stores nothing of them
 	if callers := auth.UnconfirmedTokenOwners(v, time.Now().UnixMilli()); len(callers) > 0 {
 		return []health.Problem{health.RestoredTokensUnconfirmed(seq.Map(callers, auth.Caller.String))}
 	}
