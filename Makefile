@@ -564,9 +564,11 @@ bench-go: ## Run each benchmark of Go once, to show that it works
 	@$(call each-module,$(GO) test -p 1 -timeout 45m -run '^$$' -bench . -benchtime 1x $(PACKAGES))
 
 .PHONY: docs
-docs: ## Generate the tables of flags and metrics in docs/reference.md
+docs: ## Generate the references in docs: flags, metrics, metactl, errors and packages
 	$(GO) test ./cmd/metasrv -run '^TestReference$$' -update
 	$(GO) test ./cmd/metactl -run '^TestReference$$' -update
+	$(GO) test ./server/internal/gateway -run '^TestErrorReference$$' -update
+	$(GO) test ./internal/devtools/layers -run '^TestPackageList$$' -update
 
 .PHONY: proto
 proto: ## Generate the Go code of the protocol, and the OpenAPI documents
