@@ -118,7 +118,8 @@ func planDrain(p *page, a *action) error {
 		formatCountOf(n.GetReplicas(), "replica"), size, formatCountOf(n.GetRegionLeaders(), "region leader"))
 	if all.Note == "" && p.NoLeader == "" && n.GetReplicas() > 0 {
 		targets := slices.DeleteFunc(nodesOf(all.Data), func(t node) bool { return t.ID() == id || t.IsFrontend() || !t.IsLive() || t.GetDrain() != 0 })
-		a.Effect += fmt.Sprintf(" %s can take replicas. The drain waits if a region needs more, or if space or rules prevent a move.", formatCountOf(len(targets), "other datanode"))
+		a.Effect += fmt.Sprintf(" %s can take replicas. The drain waits if a region needs more, or if space or rules prevent a move.",
+			formatCountOf(len(targets), "other datanode"))
 	}
 	if !n.GetKeepsLeases() || n.GetInfo().GetGroup() != "" {
 		a.Effect += " metasrv refuses the drain if a region can't move, because its leader has no lease or is in a group."

@@ -67,7 +67,8 @@ func (removeNodePlanner) plan(d *Loop, obs *clusterSnapshot, r *storagepb.Proced
 		q.rescanDelay = minRescanDelay
 		return []proposal{{record: r, kind: storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, command: command}}, nil
 	case lost > 0 && !r.Spec.AcceptDataLoss:
-		return []proposal{rollbackProposal(r, fmt.Sprintf("node %d has the last in-sync replica of %s: give --accept-data-loss to remove it all the same", id, plural.Count(lost, "region")))}, nil
+		return []proposal{rollbackProposal(r, fmt.Sprintf("node %d has the last in-sync replica of %s: give --accept-data-loss to remove it all the same",
+			id, plural.Count(lost, "region")))}, nil
 	case waits > 0 || creating:
 		why := "a table that is being created has a replica there"
 		if waits > 0 {

@@ -78,9 +78,11 @@ func (s *clusterSnapshot) removeNodeSpec(r *metasrvpb.RemoveNode) (*storagepb.Pr
 	case !node.Down && placed == 0:
 		return nil, metasrv.ErrNodeNotDrained.With("node %d is there and may get replicas: stop it, or drain it first with: metactl node drain %d", id, id)
 	case !node.Down:
-		return nil, metasrv.ErrNodeNotDrained.With("node %d is not down and has %s: drain it first with: metactl node drain %d", id, plural.Count(placed, "replica"), id)
+		return nil, metasrv.ErrNodeNotDrained.With("node %d is not down and has %s: drain it first with: metactl node drain %d",
+			id, plural.Count(placed, "replica"), id)
 	case !r.GetForce():
-		return nil, metasrv.ErrNodeNotDrained.With("node %d is down and has %s: wait for the repair on other nodes, or remove it with --force", id, plural.Count(placed, "replica"))
+		return nil, metasrv.ErrNodeNotDrained.With("node %d is down and has %s: wait for the repair on other nodes, or remove it with --force",
+			id, plural.Count(placed, "replica"))
 	case r.GetAcceptDataLoss():
 		return spec, nil
 	}
