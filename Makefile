@@ -41,6 +41,11 @@ LINT_CONFIG := $(CURDIR)/.golangci.yml
 # after one of them has failed.
 each-module = failed=; for module in $(MODULES) $(2); do (cd $$module && $(1)) || failed=1; done; [ -z "$$failed" ]
 
+# $(call commits,names) turns release numbers, git revisions, "latest" and "all" into commits.
+commits = $(foreach name,$(1),$(or $(shell tools/released commits '$(name)'),$(error there is no release $(name))))
+RELEASED = $(call commits,all)
+FROM ?= latest
+
 # With less garbage collection, the compiler, the linters and simulations need less CPU time. Tests
 # that measure the memory of processes keep the default.
 build quick test simulations race-sample fences fences-sample lint api: export GOGC ?= 400
@@ -79,10 +84,10 @@ static: licences ## Build bin/static/metasrv and bin/static/metactl, which need 
 	CGO_ENABLED=0 GOOS=linux $(GO) build -trimpath -ldflags "-s -w $(SOURCE)" -o $(BIN)/static/ ./cmd/...
 
 # The version of the packages, unless VERSION is set: the tag of this commit, such as v1.2.3. A commit
-# without a tag has the last tag, its own time and its name, so that later commits have higher versions.
+# without a tag has the release number, its time and its name, so that later commits have higher versions.
+NUMBER = $(shell sed -n 's/^const Number = "\(.*\)"$$/\1/p' internal/release/release.go)
 PACKAGED = $(shell git describe --tags --exact-match --match 'v[0-9]*' 2>/dev/null || \
-	echo "$$(git describe --tags --abbrev=0 --match 'v[0-9]*' 2>/dev/null || echo v0.0.0)+git$$(TZ=UTC \
-	git log -1 --date=format-local:%Y%m%d%H%M%S --format=%cd.%h 2>/dev/null)")
+	echo "v$(NUMBER)+git$$(TZ=UTC git log -1 --date=format-local:%Y%m%d%H%M%S --format=%cd.%h 2>/dev/null)")
 NFPM := $(GO) tool -modfile=$(CURDIR)/tools/packages/go.mod -n nfpm
 
 # GOARCH=arm64 builds them for another processor. The same commit gives the same files.
@@ -332,7 +337,7 @@ soak: ## Disturb real processes for DURATION (such as 1h) from SEED, and check w
 # more time to recover. SLACK=3m also lengthens leases and elections, for an overloaded machine.
 #
 # With OLD="datanodes frontends", or one of the two, these nodes run the latest release, or FROM.
-OLD_TSDB = $(BIN)/released/$(FROM)/tsdb
+OLD_TSDB = $(BIN)/released/$(call commits,$(FROM))/tsdb
 FENCES ?= in-sync
 BALANCE ?= 1
 CHAOS_TIME = $(if $(SLACK),-slack $(SLACK)) $(if $(EXTRA_TIME),-extra-time $(EXTRA_TIME))
@@ -366,7 +371,7 @@ kit-history: pebble ## Check histories of examples/pebble under faults and power
 	$(KIT_HISTORY) -program $(BIN)/pebble
 
 .PHONY: mixed-history
-mixed-history: $(BIN)/released/04c172bf/kv ## Like kit-history, with examples/kv of this commit beside that of 04c172bf
+mixed-history: $(BIN)/released/$(call commits,0.3.0)/kv ## Like kit-history, with examples/kv of this commit beside that of 0.3.0
 	@$(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/metasrv ./examples/kv
 	$(KIT_HISTORY) -program $(BIN)/kv -released $< -compare-and-set=false
 
@@ -427,7 +432,7 @@ tsdb-load: build ## Measure how many rows and queries a second the example datab
 	@$(BIN)/chaos $(BINARIES) -load
 
 .PHONY: sql-compare
-sql-compare: $(BIN)/released/254450c/tsdb ## Compare the example database's SQL answers with MariaDB's and a release's (needs mariadb-server; ONLY=regexp)
+sql-compare: $(BIN)/released/$(call commits,0.2.0)/tsdb ## Compare the example database's SQL answers with MariaDB's and a release's (needs mariadb-server; ONLY=regexp)
 	@$(NEW_SEED)
 	$(GO) test -C examples/tsdb ./frontend -count=1 -v -timeout 1h -tags enginetest -run '^TestAgainst(MariaDB|EngineTests)' -mariadb -release $< -only "$${ONLY:-}"
 
@@ -446,7 +451,7 @@ prometheus: ## Let Prometheus write to the example database for DURATION (5m) un
 sql-record: ## Record the answers that make simulations compares with (needs mariadb-server, and MYSQLD=path of MySQL 8.4)
 	$(GO) test -C examples/tsdb ./frontend -count=1 -tags enginetest -run '^TestRecordAnswers' -record "$${MYSQLD:?name the mysqld of MySQL 8.4}"
 
-# OLD_DATANODE=bin/released/254450c/tsdb checks the answers with datanodes that make upgrade has built.
+# OLD_DATANODE=bin/released/COMMIT/tsdb checks the answers with datanodes that make upgrade has built.
 .PHONY: tsdb-query
 tsdb-query: ## Measure queries over a million rows in the example database and in MariaDB (needs mariadb-server)
 	@$(GO) build -o $(BIN)/ ./cmd/metasrv
@@ -515,7 +520,7 @@ check-install: ## Install the current commit with go install, as after a release
 	$(GO) test -C tools/release -count=1 -v .
 
 .PHONY: release
-release: ## Tag the current commit as VERSION (such as v0.1.0) of metasrv and of tsdb; nothing is pushed
+release: ## Tag the current commit as VERSION (such as v0.4.0) of metasrv and of tsdb; nothing is pushed
 	@$(GO) build -C tools/release -o $(BIN)/release .
 	$(BIN)/release "$(VERSION)"
 
@@ -589,37 +594,16 @@ proto-lint: ## Check the style of the protocol
 	cd $(CURDIR)/proto && $(BUF) lint
 	cd $(CURDIR)/examples/tsdb/proto && $(BUF) lint $(FROM_ROOT)
 
-# The commits that are released, besides those with a tag.
-RELEASED := e0c9e57 254450c 04c172bf
-
-FROM ?= $(lastword $(RELEASED))
-
-# The build cache knows sources by their path, so each build of a release tries the same folder.
-define UNPACK_RELEASE
-echo "building the release $*"
-tmp=$${TMPDIR:-/tmp}/metasrv-release-$*
-mkdir -m 700 "$$tmp" 2> /dev/null || tmp=$$(mktemp -d)
-trap 'rm -rf "$$tmp"' EXIT
-git archive $* | tar -x -C "$$tmp"
-endef
-
 $(BIN)/released/%/kv:
-	@$(UNPACK_RELEASE)
-	$(GO) build -C "$$tmp" -o $(@D)/ ./examples/kv
+	@GO='$(GO)' tools/released build $* $(@D) examples/kv
 
 $(BIN)/released/%/tsdb:
-	@$(UNPACK_RELEASE)
-	$(GO) build -C "$$tmp" -o $(@D)/ ./cmd/...
-	$(GO) build -C "$$tmp/examples/tsdb" -o $(@D)/ ./cmd/tsdb
+	@GO='$(GO)' tools/released build $* $(@D) cmd/metasrv cmd/metactl examples/tsdb/cmd/tsdb
 
 .PHONY: upgrade
-upgrade: build ## Upgrade a whole database under writes from the latest release, or from those in FROM (such as all)
-	@for commit in $(patsubst all,$(RELEASED),$(FROM)); do
-	  if $$(git rev-parse --is-shallow-repository) && ! git cat-file -e "$$commit:go.mod" 2>/dev/null; then
-	    echo "skipped: this shallow clone lacks the release $$commit: git fetch --unshallow"
-	    continue
-	  fi
-	  [[ ' $(RELEASED) ' == *" $$commit "* ]] || commit=$$(git rev-parse --short=7 "$$commit^{commit}")
+upgrade: build ## Upgrade a whole database under writes from the latest release, or from those in FROM (0.2.0, a commit, or all)
+	@for commit in $(call commits,$(FROM)); do
+	  tools/released available "$$commit" || continue
 	  old=$(BIN)/released/$$commit
 	  $(MAKE) -s "$$old/tsdb"
 	  $(BIN)/chaos $(BINARIES) -upgrade "$$old" -seed $(or $(SEED),$(FIRST),0) $(CHAOS_TIME)
@@ -629,8 +613,8 @@ upgrade: build ## Upgrade a whole database under writes from the latest release,
 released: ## Write the descriptors of the released protocols, with which tests compare commands
 	@tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT
 	for commit in $(RELEASED); do
-	  git archive --output "$$tmp/proto.tar" "$$commit:proto"
-	  (cd proto && $(BUF) build "$$tmp/proto.tar" --path metasrv/storage --exclude-source-info --as-file-descriptor-set \
+	  tools/released unpack "$$commit:proto" "$$tmp/$$commit"
+	  (cd proto && $(BUF) build "$$tmp/$$commit" --path "$$tmp/$$commit/metasrv/storage" --exclude-source-info --as-file-descriptor-set \
 	    --output "$(CURDIR)/internal/devtools/released/$$commit.binpb")
 	done
 
@@ -640,13 +624,10 @@ proto-breaking: ## Compare the protocol with the releases and with BASE: nothing
 	@base=$$(.ci/changed --base)
 	tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT
 	for commit in $(RELEASED) $$(git describe --tags --abbrev=0 --match 'v[0-9]*' 2>/dev/null) $$base; do
-	  if $$(git rev-parse --is-shallow-repository) && ! git cat-file -e "$$commit:proto" 2>/dev/null; then
-	    echo "skipped: this shallow clone lacks an earlier commit to compare with: git fetch --unshallow"
-	    continue
-	  fi
+	  tools/released available "$$commit" || continue
 	  echo "comparing the protocol with $$commit"
-	  git archive --output "$$tmp/proto.tar" "$$commit:proto"
-	  (cd proto && $(BUF) breaking --against "$$tmp/proto.tar")
+	  tools/released unpack "$$commit:proto" "$$tmp/$$commit"
+	  (cd proto && $(BUF) breaking --against "$$tmp/$$commit")
 	done
 
 .PHONY: api
@@ -654,11 +635,8 @@ api: ## Compare the exported Go API with the releases: no change may be incompat
 	@tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT
 	$(GO) test -C tools/api .
 	for commit in $(RELEASED) $$(git describe --tags --abbrev=0 --match 'v[0-9]*' 2>/dev/null); do
-	  if $$(git rev-parse --is-shallow-repository) && ! git cat-file -e "$$commit:go.mod" 2>/dev/null; then
-	    echo "skipped: this shallow clone lacks the release $$commit: git fetch --unshallow"
-	    continue
-	  fi
-	  git archive --prefix "$$commit/" "$$commit" | tar -x -C "$$tmp"
+	  tools/released available "$$commit" || continue
+	  tools/released unpack "$$commit" "$$tmp/$$commit"
 	done
 	[ -z "$$(ls "$$tmp")" ] || $(GO) run -C tools/api . $(CURDIR) "$$tmp"/*
 

@@ -38,9 +38,13 @@ func TestInstall(t *testing.T) {
 	repo.serve(t, proxy, modulePath+"/"+exampleDir, version, ofExample, exampleDir)
 	install(t, proxy, bin, version, modulePath+"/cmd/metasrv", modulePath+"/"+exampleDir+"/cmd/tsdb")
 
+	number, err := repo.number(t.Context(), commit)
+	if err != nil {
+		t.Fatal(err)
+	}
 	for name, want := range map[string]string{
-		"metasrv": fmt.Sprintf("metasrv %s (%s)\n", version, now.UTC().Format(time.DateOnly)),
-		"tsdb":    fmt.Sprintf("tsdb 0.1.0 (%s)\n", version),
+		"metasrv": fmt.Sprintf("metasrv %s (%s, %s)\n", number, commit[:12], now.UTC().Format(time.DateOnly)),
+		"tsdb":    fmt.Sprintf("tsdb %s (%s)\n", number, version),
 	} {
 		if got, err := exec.CommandContext(t.Context(), filepath.Join(bin, name), "version").Output(); err != nil || string(got) != want {
 			t.Errorf("%s version prints %q, %v; want %q", name, got, err, want)

@@ -12,6 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/metasrv/metasrv/internal/release"
 )
 
 // SetupRootCommand adds the usage text, --version, and the version, completion and man commands to
@@ -36,7 +38,8 @@ func SetupRootCommand(root *cobra.Command, noArgs cobra.PositionalArgs) {
 	addCompletion(root)
 }
 
-// Version returns the version of this build: a module version, a commit, or "devel".
+// Version identifies this build: a module version, a commit, or "devel". Members compare their
+// states only if it is equal, so the release number, which many commits share, can't replace it.
 func Version() string {
 	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" && info.Main.Version != "(devel)" {
 		return info.Main.Version
@@ -47,20 +50,23 @@ func Version() string {
 	return "devel"
 }
 
-// describeBuild returns the version, and in parentheses the commit and its date as far as they are
-// known. It omits the commit if the version already contains it.
+// describeBuild returns the release number, and in parentheses the commit and its date as far as
+// they are known. It marks the commit if the module version says that files were changed.
 func describeBuild(version, commit, day string) string {
 	var source []string
-	if commit = commit[:min(12, len(commit))]; commit != "" && !strings.Contains(version, commit) {
+	if commit = commit[:min(12, len(commit))]; commit != "" {
+		if strings.HasSuffix(version, "+dirty") {
+			commit += "+dirty"
+		}
 		source = append(source, commit)
 	}
 	if day != "" {
 		source = append(source, day)
 	}
 	if len(source) == 0 {
-		return version
+		return release.Number
 	}
-	return version + " (" + strings.Join(source, ", ") + ")"
+	return release.Number + " (" + strings.Join(source, ", ") + ")"
 }
 
 // builtFrom and builtOn are the commit hash and commit date of the build. "make build" sets them,

@@ -8,6 +8,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/spf13/cobra"
+
+	"github.com/metasrv/metasrv/internal/release"
 )
 
 // newTree returns a command with a subcommand. Both write their output to b.
@@ -91,7 +93,7 @@ func TestVersionIsOneLineEitherWay(t *testing.T) {
 		var b strings.Builder
 		root := newTree(&b)
 		root.SetArgs([]string{arg})
-		if err := root.Execute(); err != nil || b.String() != "tool "+Version()+"\n" {
+		if err := root.Execute(); err != nil || b.String() != "tool "+release.Number+"\n" {
 			t.Errorf("%s prints %q, %v", arg, b.String(), err)
 		}
 	}
@@ -104,19 +106,18 @@ func TestVersionNamesTheCommit(t *testing.T) {
 	var b strings.Builder
 	root := newTree(&b)
 	root.SetArgs([]string{"version"})
-	if err := root.Execute(); err != nil || b.String() != "tool devel-0123456789ab (2026-12-21)\n" {
+	if err := root.Execute(); err != nil || b.String() != "tool "+release.Number+" (0123456789ab, 2026-12-21)\n" {
 		t.Errorf("%q, %v", b.String(), err)
 	}
 }
 
-// A build of a tagged commit has the tag as its version, which doesn't name the commit.
 func TestDescribeBuild(t *testing.T) {
 	const commit = "0123456789abcdef"
 	for _, test := range []struct{ version, commit, day, want string }{
-		{"v0.1.0", commit, "2026-12-21", "v0.1.0 (0123456789ab, 2026-12-21)"},
-		{"v0.1.0", "", "", "v0.1.0"},
-		{"devel-0123456789ab", commit, "2026-12-21", "devel-0123456789ab (2026-12-21)"},
-		{"v0.0.0-20261221093000-0123456789ab+dirty", commit, "2026-12-21", "v0.0.0-20261221093000-0123456789ab+dirty (2026-12-21)"},
+		{"v0.1.0", commit, "2026-12-21", release.Number + " (0123456789ab, 2026-12-21)"},
+		{"v0.1.0", "", "", release.Number},
+		{"devel-0123456789ab", commit, "2026-12-21", release.Number + " (0123456789ab, 2026-12-21)"},
+		{"v0.0.0-20261221093000-0123456789ab+dirty", commit, "2026-12-21", release.Number + " (0123456789ab+dirty, 2026-12-21)"},
 	} {
 		if got := describeBuild(test.version, test.commit, test.day); got != test.want {
 			t.Errorf("it is %q, want %q", got, test.want)

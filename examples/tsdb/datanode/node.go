@@ -23,6 +23,7 @@ import (
 	"github.com/metasrv/metasrv/client"
 	kit "github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/startup"
+	"github.com/metasrv/metasrv/examples/tsdb/internal/release"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/security"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/spans"
 	"github.com/metasrv/metasrv/examples/tsdb/processor"
@@ -249,7 +250,8 @@ type node struct {
 func (n *node) agentConfig(ctx context.Context) kit.AgentConfig {
 	host := newHostMetrics(ctx, n.processor)
 	return kit.AgentConfig{
-		Addr: n.config.Advertise, Version: Version, Labels: n.config.Startup.Labels, Capacity: hostCapacity(ctx, n.store.Path(), n.config.Speed),
+		Addr: n.config.Advertise, Version: release.Number,
+		Labels: n.config.Startup.Labels, Capacity: hostCapacity(ctx, n.store.Path(), n.config.Speed),
 		Interval: n.config.Interval, Units: n.units, Keeper: n.keeper, Probe: n.probe, AwaitOwnCluster: n.config.Startup.Unattended(),
 		FillNodeStat: func(ctx context.Context, stat *metasrvpb.NodeStat) {
 			host.fillNodeStat(ctx, stat)

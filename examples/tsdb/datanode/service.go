@@ -20,7 +20,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Version is the tsdb version, reported by the Status RPC and when registering with metasrv.
+// Version is the number of the first release.
+//
+// Deprecated: A node reports its release in NodeInfo.Version.
 const Version = "0.1.0"
 
 const (

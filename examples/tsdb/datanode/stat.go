@@ -15,6 +15,7 @@ import (
 	"github.com/shirou/gopsutil/v4/process"
 
 	"github.com/metasrv/metasrv/client/resources"
+	"github.com/metasrv/metasrv/examples/tsdb/internal/release"
 	"github.com/metasrv/metasrv/examples/tsdb/processor"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	"github.com/metasrv/metasrv/examples/tsdb/store"
@@ -80,7 +81,7 @@ func (s *Service) refreshSizesLoop() {
 func (s *Service) Status(_ context.Context, request *tsdbpb.StatusRequest) (*tsdbpb.StatusResponse, error) {
 	out := &tsdbpb.StatusResponse{
 		NodeId: uint64(s.node), Incarnation: s.registration.Incarnation(),
-		StorageUuid: s.store.StorageUUID(), Version: Version, ReadsChunkedFiles: true,
+		StorageUuid: s.store.StorageUUID(), Version: release.Number, ReadsChunkedFiles: true,
 	}
 	if request.GetWithoutReplicas() {
 		return out, nil

@@ -24,11 +24,14 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/influx"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/budget"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/remotewrite"
+	"github.com/metasrv/metasrv/examples/tsdb/internal/release"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/security"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Version is the version of the program.
+// Version is the number of the first release.
+//
+// Deprecated: A node reports its release in NodeInfo.Version.
 const Version = "0.1.0"
 
 // DefaultNodeID is the default node id of a frontend. It is high to avoid datanode ids, which
@@ -215,7 +218,8 @@ func heartbeatConfig(c Config, logger *slog.Logger, mysqlAddr, httpAddr net.Addr
 	return client.HeartbeatConfig{
 		Peer: &metasrvpb.Peer{Id: uint64(c.NodeID), Addr: cmp.Or(c.Advertise, mysqlAddr.String())},
 		NodeInfo: &metasrvpb.NodeInfo{
-			Role: metasrvpb.NodeRole_NODE_ROLE_FRONTEND, Version: Version, Labels: c.Startup.Labels, Ephemeral: c.Startup.AutoID,
+			Role: metasrvpb.NodeRole_NODE_ROLE_FRONTEND, Version: release.Number,
+			Labels: c.Startup.Labels, Ephemeral: c.Startup.AutoID,
 			Abilities: []metasrvpb.Ability{metasrvpb.Ability_ABILITY_REPARTITION, metasrvpb.Ability_ABILITY_EXPRESSION_RULE},
 			Attrs:     map[string]string{"mysql": mysqlAddr.String(), "http": httpAddr.String()},
 			Capacity:  meter.Capacity(),

@@ -395,7 +395,7 @@ type StatusResponse struct {
 	// Absent in earlier releases.
 	Security *SecuritySettings `protobuf:"bytes,42,opt,name=security,proto3" json:"security,omitempty"`
 	// Each problem and notice that this member knows, including those in the text fields above.
-	// Releases up to 04c172bf omit this field and the following ones.
+	// Releases up to 0.3.0 omit this field and the following ones.
 	Details []*Problem `protobuf:"bytes,43,rep,name=details,proto3" json:"details,omitempty"`
 	// The members whose full disks disk_full names.
 	FullDiskMemberIds []string `protobuf:"bytes,44,rep,name=full_disk_member_ids,json=fullDiskMemberIds,proto3" json:"full_disk_member_ids,omitempty"`
@@ -782,7 +782,7 @@ type Problem struct {
 	Member string `protobuf:"bytes,2,opt,name=member,proto3" json:"member,omitempty"`
 	// Human-readable description of the problem, with the command that fixes it.
 	Text string `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
-	// Releases up to 04c172bf omit the fields below.
+	// Releases up to 0.3.0 omit the fields below.
 	Severity ProblemSeverity `protobuf:"varint,4,opt,name=severity,proto3,enum=metasrv.v1.ProblemSeverity" json:"severity,omitempty"`
 	// What the problem is about. If many objects are affected, these are examples.
 	Subjects []*ProblemSubject `protobuf:"bytes,5,rep,name=subjects,proto3" json:"subjects,omitempty"`
@@ -1124,10 +1124,10 @@ type GetHealthResponse struct {
 	Notices []string `protobuf:"bytes,6,rep,name=notices,proto3" json:"notices,omitempty"`
 	// The totals on which the state rests. Absent if they are unknown.
 	Stats *StatsResponse `protobuf:"bytes,7,opt,name=stats,proto3" json:"stats,omitempty"`
-	// The problems and the notices, for programs. Releases up to 04c172bf omit it.
+	// The problems and the notices, for programs. Releases up to 0.3.0 omit it.
 	Details []*Problem `protobuf:"bytes,8,rep,name=details,proto3" json:"details,omitempty"`
 	// True if one of the details is an outage. The state is then at best "degraded". Releases up to
-	// 04c172bf omit it.
+	// 0.3.0 omit it.
 	Outage bool `protobuf:"varint,9,opt,name=outage,proto3" json:"outage,omitempty"`
 	// The faults behind the problems: StatsResponse.causes, or without a metasrv leader, the members
 	// that don't respond. They are not in details, and don't affect the state.

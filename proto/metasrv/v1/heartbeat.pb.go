@@ -1163,7 +1163,7 @@ type InSyncResult struct {
 	LeaderEpoch      uint64   `protobuf:"varint,4,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
 	ConfVersion      uint64   `protobuf:"varint,5,opt,name=conf_version,json=confVersion,proto3" json:"conf_version,omitempty"`
 	InSyncReplicaIds []uint64 `protobuf:"varint,6,rep,packed,name=in_sync_replica_ids,json=inSyncReplicaIds,proto3" json:"in_sync_replica_ids,omitempty"`
-	// The change that this is the result of. Releases up to 04c172bf leave it out.
+	// The change that this is the result of. Releases up to 0.3.0 leave it out.
 	Change        *InSyncChange `protobuf:"bytes,7,opt,name=change,proto3" json:"change,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1333,7 +1333,7 @@ type NodeStat struct {
 	UnlistedReplicas uint64 `protobuf:"varint,24,opt,name=unlisted_replicas,json=unlistedReplicas,proto3" json:"unlisted_replicas,omitempty"`
 	// The node refuses rows, but has reserved enough space to execute instructions, so it lists its
 	// replicas. metasrv gives its regions to other in-sync replicas. Set it only if the responses have
-	// wall_time_ms, because releases up to 04c172bf ignore it.
+	// wall_time_ms, because releases up to 0.3.0 ignore it.
 	DiskFull bool `protobuf:"varint,25,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
 	// Why the node keeps failing to delete expired rows (human-readable).
 	ExpiryError string `protobuf:"bytes,26,opt,name=expiry_error,json=expiryError,proto3" json:"expiry_error,omitempty"`
@@ -2232,7 +2232,7 @@ type HeartbeatResponse struct {
 	// A mistake in the request (human-readable), which the health status names too.
 	ProtocolError string `protobuf:"bytes,33,opt,name=protocol_error,json=protocolError,proto3" json:"protocol_error,omitempty"`
 	// The metasrv leader's clock, in milliseconds since 1970-01-01 UTC. A row has expired only if it has
-	// by this clock too. 0 from releases up to 04c172bf.
+	// by this clock too. 0 from releases up to 0.3.0.
 	WallTimeMs int64 `protobuf:"varint,34,opt,name=wall_time_ms,json=wallTimeMs,proto3" json:"wall_time_ms,omitempty"`
 	// Tables wait after a restore, so metasrv may not know their newest time to live. Only region
 	// leaders with a lease may expire rows.

@@ -1314,7 +1314,7 @@ type TruncateTable struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	TableName *TableName             `protobuf:"bytes,1,opt,name=table_name,json=tableName,proto3" json:"table_name,omitempty"`
 	// If not 0, the table with this id is truncated, whatever its name is by now. Set it in retries.
-	// Releases up to 04c172bf ignore it, so also set table_name.
+	// Releases up to 0.3.0 ignore it, so also set table_name.
 	TableId uint64 `protobuf:"varint,2,opt,name=table_id,json=tableId,proto3" json:"table_id,omitempty"`
 	// The caller waits with Cluster.ConfirmTruncation, and the procedure is rolled back if it stops.
 	// Otherwise the procedure is rolled back after a minute, or if the metasrv leader changes.

@@ -12,7 +12,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/metasrv/metasrv/examples/tsdb/datanode"
+	"github.com/metasrv/metasrv/examples/tsdb/internal/release"
 )
 
 func TestMain(m *testing.M) {
@@ -67,7 +67,7 @@ func TestRootCommandLine(t *testing.T) {
 		t.Errorf("exit code %d of the help", code)
 	}
 	version := versionLine()
-	if !strings.HasPrefix(version, "tsdb "+datanode.Version) {
+	if !strings.HasPrefix(version, "tsdb "+release.Number) {
 		t.Errorf("the version is %q", version)
 	}
 	for _, c := range []struct {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/metasrv/metasrv/examples/tsdb/datanode"
+	"github.com/metasrv/metasrv/examples/tsdb/internal/release"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/security"
 )
 
@@ -27,7 +27,7 @@ func newRootCommand(stdout, stderr io.Writer) *cobra.Command {
 TSDB_DATA_DIR.`,
 		SilenceErrors: true,
 		SilenceUsage:  true,
-		Version:       datanode.Version,
+		Version:       release.Number,
 		Args:          rejectArgs,
 		RunE:          func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {

@@ -7,7 +7,7 @@ import (
 	"go.opentelemetry.io/otel"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/examples/tsdb/datanode"
+	"github.com/metasrv/metasrv/examples/tsdb/internal/release"
 	"github.com/metasrv/metasrv/internal/tracing"
 )
 
@@ -18,7 +18,7 @@ func startTracing(cmd *cobra.Command, id metasrv.NodeID, name string, logger *sl
 		name = id.String()
 	}
 	spans := tracing.Open(cmd.Context(), tracing.Config{
-		Service: "tsdb-" + cmd.Name(), Version: datanode.Version, Instance: name,
+		Service: "tsdb-" + cmd.Name(), Version: release.Number, Instance: name,
 		Console: cmd.OutOrStdout(), Logger: logger,
 	})
 	if spans == nil {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/metasrv/metasrv/examples/tsdb/datanode"
+	"github.com/metasrv/metasrv/examples/tsdb/internal/release"
 )
 
 // builtFrom and builtOn are the source commit and its date, set by "make build".
@@ -15,12 +15,8 @@ var builtFrom, builtOn string
 
 // versionLine returns the output of "tsdb version", including the source commit if known.
 func versionLine() string {
-	var installed string // module version, set by "go install"
-	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "(devel)" {
-		installed = info.Main.Version
-	}
-	line := "tsdb " + datanode.Version
-	if source := cmp.Or(builtFrom, installed); source != "" {
+	line := "tsdb " + release.Number
+	if source := cmp.Or(builtFrom, recordedSource()); source != "" {
 		line += " (" + source
 		if builtOn != "" {
 			line += ", " + builtOn
@@ -28,6 +24,24 @@ func versionLine() string {
 		line += ")"
 	}
 	return line + "\n"
+}
+
+// recordedSource returns the commit that "go build" has recorded, or else the module version that
+// "go install" has recorded, or "".
+func recordedSource() string {
+	info, ok := debug.ReadBuildInfo()
+	if !ok {
+		return ""
+	}
+	for _, setting := range info.Settings {
+		if setting.Key == "vcs.revision" {
+			return setting.Value[:min(12, len(setting.Value))]
+		}
+	}
+	if info.Main.Version == "(devel)" {
+		return ""
+	}
+	return info.Main.Version
 }
 
 func newVersionCommand() *cobra.Command {

@@ -36,7 +36,7 @@ type RowBatch struct {
 	// Only in a log record without rows: it deletes the rows whose time index is earlier than this.
 	ExpireBefore *int64 `protobuf:"fixed64,5,opt,name=expire_before,json=expireBefore,proto3,oneof" json:"expire_before,omitempty"`
 	// With expire_before: delete only this many rows, which each replica chooses. 0: all of them.
-	// Release 04c172bf ignores it, and so deletes the rows of the following records early.
+	// Release 0.3.0 ignores it, and so deletes the rows of the following records early.
 	ExpireLimit   uint32 `protobuf:"varint,6,opt,name=expire_limit,json=expireLimit,proto3" json:"expire_limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -198,7 +198,7 @@ type ColumnValues struct {
 	// Only in a log record: the Column.id. If it is 0, name is the Column.original_name.
 	Id uint64 `protobuf:"varint,11,opt,name=id,proto3" json:"id,omitempty"`
 	// Only in a write or a log record: the rows that are not NULL, in ascending order, if the list has
-	// entries only for these. They must be fewer than the rows of the batch, so that release 04c172bf
+	// entries only for these. They must be fewer than the rows of the batch, so that release 0.3.0
 	// refuses the batch with INVALID_ARGUMENT.
 	SparseRows    []uint32 `protobuf:"varint,12,rep,packed,name=sparse_rows,json=sparseRows,proto3" json:"sparse_rows,omitempty"`
 	unknownFields protoimpl.UnknownFields

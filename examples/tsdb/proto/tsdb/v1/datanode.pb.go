@@ -104,10 +104,10 @@ type Route struct {
 	// Version of the table's routes that the caller has read, or 0. A newer version than the
 	// replica's is accepted, because changes of other regions also raise the version.
 	RouteVersion uint64 `protobuf:"varint,4,opt,name=route_version,json=routeVersion,proto3" json:"route_version,omitempty"`
-	// As in metasrv.datanode.v1.Route. Releases e0c9e57 and 254450c omit both fields.
+	// As in metasrv.datanode.v1.Route. Releases 0.1.0 and 0.2.0 omit both fields.
 	SchemaVersion uint64        `protobuf:"varint,5,opt,name=schema_version,json=schemaVersion,proto3" json:"schema_version,omitempty"`
 	Schema        *v1.SetSchema `protobuf:"bytes,6,opt,name=schema,proto3" json:"schema,omitempty"`
-	// As in metasrv.datanode.v1.Route. Releases up to 04c172bf omit these fields.
+	// As in metasrv.datanode.v1.Route. Releases up to 0.3.0 omit these fields.
 	Forks            []*v1.Fork `protobuf:"bytes,7,rep,name=forks,proto3" json:"forks,omitempty"`
 	VerifiedSequence *uint64    `protobuf:"varint,8,opt,name=verified_sequence,json=verifiedSequence,proto3,oneof" json:"verified_sequence,omitempty"`
 	Awaited          bool       `protobuf:"varint,9,opt,name=awaited,proto3" json:"awaited,omitempty"`
@@ -533,7 +533,7 @@ type WriteRequest struct {
 	// any of them stores nothing, and sets repeated_write.
 	EarlierWriteIds [][]byte `protobuf:"bytes,8,rep,name=earlier_write_ids,json=earlierWriteIds,proto3" json:"earlier_write_ids,omitempty"`
 	// If set, the region leader compares the rows with the stored rows of their keys, in the
-	// transaction of the write. Release 04c172bf ignores it.
+	// transaction of the write. Release 0.3.0 ignores it.
 	Guard         *WriteGuard `protobuf:"bytes,9,opt,name=guard,proto3" json:"guard,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1426,7 +1426,7 @@ type ConfirmResponse struct {
 	// Only if reader_replica_id is set. Writes up to this log position may have been acknowledged, so
 	// the reader must have them.
 	CommittedSeq uint64 `protobuf:"varint,1,opt,name=committed_seq,json=committedSeq,proto3" json:"committed_seq,omitempty"`
-	// Epoch of the write at committed_seq, or 0 if there is none. Releases e0c9e57 and 254450c omit
+	// Epoch of the write at committed_seq, or 0 if there is none. Releases 0.1.0 and 0.2.0 omit
 	// it.
 	CommittedEpoch *uint64 `protobuf:"varint,2,opt,name=committed_epoch,json=committedEpoch,proto3,oneof" json:"committed_epoch,omitempty"`
 	unknownFields  protoimpl.UnknownFields
@@ -1479,7 +1479,7 @@ func (x *ConfirmResponse) GetCommittedEpoch() uint64 {
 
 type StatusRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Leaves out the replicas. Release 04c172bf ignores it.
+	// Leaves out the replicas. Release 0.3.0 ignores it.
 	WithoutReplicas bool `protobuf:"varint,1,opt,name=without_replicas,json=withoutReplicas,proto3" json:"without_replicas,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache

@@ -1,0 +1,5 @@
+// Package release holds the release number of the example database.
+package release
+
+// Number is the release of this source code. It equals the release number of metasrv.
+const Number = "0.4.0-dev"

@@ -1,0 +1,6 @@
+// Package release holds the release number of metasrv and metactl.
+package release
+
+// Number is the release of this source code. Between releases, it is the next number with "-dev".
+// The Makefile and tools/release read this line.
+const Number = "0.4.0-dev"
