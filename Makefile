@@ -52,7 +52,9 @@ build quick test simulations race-sample fences fences-sample lint api: export G
 
 .PHONY: help
 help: ## Print this list
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
+	@awk -F ':.*## ' '/^##@ / { print "\n" substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  make %-20s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
+
+##@ Build and try
 
 # The commit and its date, for the version command. Without git, they are unknown.
 CLI := github.com/metasrv/metasrv/cmd/internal/cli
@@ -68,105 +70,41 @@ build: ## Build bin/metasrv, bin/metactl and bin/tsdb
 controller: ## Build bin/metasrv-controller, the controller of the Helm chart
 	$(GO) build -C deploy/controller -o $(BIN)/metasrv-controller .
 
-# $(call list-libraries,module,programs) prints the input of internal/devtools/notices.
-list-libraries = CGO_ENABLED=0 GOOS=linux $(GO) list -C $(1) -deps -json=Dir,ImportPath,Module,EmbedFiles $(2)
+.PHONY: pebble
+pebble: ## Build bin/pebble, the example of a storage engine
+	$(GO) build -C examples/pebble -o $(BIN)/ .
 
-.PHONY: licences
-licences: ## Write the licences of metasrv and of the libraries in its programs to bin/licences
-	mkdir -p $(BIN)/licences
-	cp LICENSE $(BIN)/licences/
-	$(call list-libraries,.,./cmd/metasrv ./cmd/metactl) |
-	  GOOS= GOARCH= $(GO) run ./internal/devtools/notices > $(BIN)/licences/THIRD-PARTY-NOTICES
+.PHONY: programs
+programs: build pebble
+	$(GO) build -o $(BIN)/ ./examples/kv
 
-# Programs that run on every Linux, also where there is no other file.
-.PHONY: static
-static: licences ## Build bin/static/metasrv and bin/static/metactl, which need no libraries
-	CGO_ENABLED=0 GOOS=linux $(GO) build -trimpath -ldflags "-s -w $(SOURCE)" -o $(BIN)/static/ ./cmd/...
+.PHONY: demo
+demo: ## Show a whole cluster surviving the loss of its leader, of a datanode and of all members, then end it
+	@echo 'Building metasrv (1 of 2). The first build downloads and compiles its libraries, which takes minutes.'
+	$(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/metasrv $(if $(TLS),./cmd/metactl)
+	echo "Building the example database and the demonstration (2 of 2), after $$SECONDS s."
+	$(GO) build -C examples/tsdb -ldflags "$(EXAMPLE_SOURCE)" -o $(BIN)/ ./cmd/tsdb ./demo
+	echo "Starting the cluster, after $$SECONDS s."
+	$(BIN)/demo $(BINARIES) $(if $(TLS),-tls)
 
-# The version of the packages, unless VERSION is set: the tag of this commit, such as v1.2.3. A commit
-# without a tag has the release number, its time and its name, so that later commits have higher versions.
-NUMBER = $(shell sed -n 's/^const Number = "\(.*\)"$$/\1/p' internal/release/release.go)
-PACKAGED = $(shell git describe --tags --exact-match --match 'v[0-9]*' 2>/dev/null || \
-	echo "v$(NUMBER)+git$$(TZ=UTC git log -1 --date=format-local:%Y%m%d%H%M%S --format=%cd.%h 2>/dev/null)")
-NFPM := $(GO) tool -modfile=$(CURDIR)/tools/packages/go.mod -n nfpm
+.PHONY: run
+run: build ## Run a cluster that follows its load until Ctrl-C (LOAD=1 puts load on it, TLS=1 encrypts)
+	$(BIN)/demo $(BINARIES) -platform $(BIN)/platform -stay $(if $(LOAD),-load) $(if $(TLS),-tls)
 
-# GOARCH=arm64 builds them for another processor. The same commit gives the same files.
-.PHONY: packages
-packages: static man ## Build a deb and an rpm in bin/packages
-	@rm -rf $(BIN)/packages && mkdir -p $(BIN)/packages
-	export VERSION='$(or $(VERSION),$(PACKAGED))' GOARCH=$$($(GO) env GOARCH) SOURCE_DATE_EPOCH=$$(git log -1 --format=%ct 2>/dev/null || date +%s)
-	nfpm=$$(GOOS= GOARCH= $(NFPM)) # the path of nfpm, built for this machine
-	for kind in deb rpm; do
-	  "$$nfpm" package --config deploy/packages/nfpm.yaml --packager $$kind --target $(BIN)/packages/
-	done
+.PHONY: fleet
+fleet: build ## Check in some minutes that a cluster grows with its load from three datanodes to five, and shrinks again
+	@$(BIN)/demo $(BINARIES) -platform $(BIN)/platform -fleet $(if $(TLS),-tls)
 
-.PHONY: dist
-dist: ## Build what a release publishes in bin/dist: programs and packages for Linux on amd64 and arm64
-	@rm -rf $(BIN)/dist && mkdir -p $(BIN)/dist
-	for arch in amd64 arm64; do
-	  GOARCH=$$arch $(MAKE) packages
-	  cp $(BIN)/packages/* $(BIN)/dist/
-	  tar -czf '$(BIN)/dist/metasrv-$(or $(VERSION),$(PACKAGED))'-linux-$$arch.tar.gz -C $(BIN)/licences LICENSE THIRD-PARTY-NOTICES -C $(BIN)/static metasrv metactl
-	done
-	cd $(BIN)/dist && sha256sum -- * > SHA256SUMS
+# Without DURATION it takes five and a half minutes.
+.PHONY: balance
+balance: build ## Show for DURATION (such as 5m) how regions move by load, and how a hot one is split; SCENE=moves or split
+	@$(BIN)/balance $(BINARIES) $(if $(SCENE),-scene $(SCENE)) $(if $(filter-out file,$(origin DURATION)),-duration $(DURATION))
 
-.PHONY: check-packages
-check-packages: packages ## Install, use, upgrade and remove the packages in a clean Debian (needs root)
-	deploy/packages/check
+.PHONY: clean
+clean: ## Remove what build made
+	rm -rf $(BIN)
 
-IMAGE ?= metasrv
-
-# Only the image has the controller, so its notices differ from those of the packages.
-.PHONY: image-licences
-image-licences:
-	mkdir -p $(BIN)/image-licences
-	cp LICENSE $(BIN)/image-licences/
-	{ $(call list-libraries,.,./cmd/metasrv ./cmd/metactl) && $(call list-libraries,deploy/controller,.); } |
-	  GOOS= GOARCH= $(GO) run ./internal/devtools/notices > $(BIN)/image-licences/THIRD-PARTY-NOTICES
-
-.PHONY: image-files
-image-files: static image-licences
-	CGO_ENABLED=0 GOOS=linux $(GO) build -C deploy/controller -trimpath -ldflags "-s -w" -o $(BIN)/static/metasrv-controller .
-
-.PHONY: image
-image: image-files ## Build the container image IMAGE (metasrv) with docker or podman, or else with buildah as bin/image.tar
-	@export BIN=$(BIN)
-	for engine in docker podman; do
-	  if $$engine info > /dev/null 2>&1; then
-	    $$engine build --file deploy/docker/Dockerfile --tag '$(IMAGE)' .
-	    exec deploy/docker/check
-	  fi
-	done
-	deploy/docker/buildah '$(IMAGE)' $(BIN)/image.tar
-
-EXAMPLE_IMAGE ?= metasrv-tsdb:dev
-
-.PHONY: example-image
-example-image: ## Build the image EXAMPLE_IMAGE (metasrv-tsdb:dev) of the example database, with docker, podman or buildah
-	@files=$(BIN)/example-image
-	CGO_ENABLED=0 GOOS=linux $(GO) build -C examples/tsdb -trimpath -ldflags "-s -w $(EXAMPLE_SOURCE)" -o $$files/ ./cmd/tsdb
-	cp LICENSE $$files/
-	$(call list-libraries,examples/tsdb,./cmd/tsdb) | GOOS= GOARCH= $(GO) run ./internal/devtools/notices > $$files/THIRD-PARTY-NOTICES
-	for engine in docker podman buildah; do
-	  if $$engine info > /dev/null 2>&1; then exec $$engine build --file deploy/docker/example.Dockerfile --tag '$(EXAMPLE_IMAGE)' $$files; fi
-	done
-	echo 'this needs docker, podman or buildah' >&2; exit 1
-
-# The folder has the layout of /usr/share. Without variables such as METACTL_ENDPOINTS, the defaults
-# in the manual are those of the programs.
-SHARE ?= $(BIN)/share
-
-.PHONY: man
-man: ## Write manual pages, and completion for bash, zsh and fish, to bin/share
-	GOOS= GOARCH= $(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/...
-	mkdir -p $(SHARE)/{man/man1,bash-completion/completions,zsh/site-functions,fish/vendor_completions.d}
-	for program in metasrv metactl; do
-	  rm -f $(SHARE)/man/man1/$$program{,-*}.1 # also pages of commands that are gone
-	  env -i $(BIN)/$$program man $(SHARE)/man/man1
-	  $(BIN)/$$program completion bash > $(SHARE)/bash-completion/completions/$$program
-	  $(BIN)/$$program completion zsh > $(SHARE)/zsh/site-functions/_$$program
-	  $(BIN)/$$program completion fish > $(SHARE)/fish/vendor_completions.d/$$program.fish
-	done
+##@ Test
 
 .PHONY: quick
 quick: check-fmt ## Vet, and test with -short the packages that the current change affects (BASE=commit)
@@ -192,13 +130,17 @@ slow-e2e: programs ## Run the end-to-end tests that need much CPU time
 simulations: ## Run the tests that compute for long, such as simulated weeks of the scheduler
 	@$(call go-test,-suite simulations,-count=1)
 
-.PHONY: programs
-programs: build pebble
-	$(GO) build -o $(BIN)/ ./examples/kv
+# In simulated time, timers that fire on two processors at once crash the race detector of Go 1.26
+# (golang/go#78156). It finds races on one processor, too.
+# Under the race detector, tests compute more than they wait. Too many at once miss their timeouts.
+.PHONY: race
+race: programs ## Run every test of all modules under the race detector (needs a C compiler)
+	@E2E_BIN=$(BIN) CGO_ENABLED=1 $(call go-test,-suite all,-count=1 -race -cpu 1 -p $$(getconf _NPROCESSORS_ONLN) -parallel 4)
 
-.PHONY: pebble
-pebble: ## Build bin/pebble, the example of a storage engine
-	$(GO) build -C examples/pebble -o $(BIN)/ .
+.PHONY: race-sample
+race-sample: ## Run the short tests that are nearest to the current change under the race detector
+	@$(list-changes)
+	CGO_ENABLED=1 $(call go-test,-suite unmarked -changed $(CHANGES) -sample,-count=1 -race -cpu 1 -short)
 
 FUZZ_TIME ?= 10s
 
@@ -211,6 +153,67 @@ fuzz: ## Fuzz each fuzz target for FUZZ_TIME (10s)
 	done
 	[ -z "$$failed" ]
 
+##@ Format, lint and generate
+
+.PHONY: fmt
+fmt: ## Format the Go code
+	$(call each-module,$(GOLANGCI) fmt --config $(LINT_CONFIG))
+
+.PHONY: check-fmt
+check-fmt: ## Fail if gofmt would change a file
+	@all=$$(git ls-files --cached --others --exclude-standard '*.go')
+	files=$$(gofmt -l $$all)
+	if [ -n "$$files" ]; then printf 'not formatted, run make fmt:\n%s\n' "$$files" >&2; exit 1; fi
+
+.PHONY: lint
+lint: check-nolint ## Lint all modules: bugs, style, purity of apply code
+	$(call each-module,$(GO) vet ./...)
+	$(call each-module,$(GOLANGCI) run --config $(LINT_CONFIG) ./...,$(TOOL_MODULES))
+	$(GO) test -C tools/lint ./purity
+	$(GO) build -C tools/lint -o $(BIN)/purity ./purity
+	$(BIN)/purity ./...
+
+.PHONY: check-nolint
+check-nolint: ## Fail if a nolint comment names a linter that is not enabled
+	@enabled=$$(sed -n '/^  enable:$$/,/^$$/s/^    - //p' $(LINT_CONFIG) | paste -s -d '|' -)
+	if git grep --untracked -n -o -E '//nolint:[[:alnum:]_,]+' -- '*.go' | grep -v -E "//nolint:(($$enabled),?)+$$"; then
+	  echo 'these comments name linters that .golangci.yml does not enable' >&2; exit 1
+	fi
+
+.PHONY: tidy-check
+tidy-check: ## Fail if go mod tidy would change a go.mod or go.sum
+	$(call each-module,$(GO) mod tidy -diff)
+
+.PHONY: check-workflows
+check-workflows: ## Check the workflows of GitHub Actions
+	$(GO) tool -modfile=$(CURDIR)/tools/workflows/go.mod actionlint
+
+.PHONY: proto
+proto: ## Generate the Go code of the protocol, and the OpenAPI documents
+	cd $(CURDIR)/proto && $(BUF) generate && $(BUF) generate --template buf.gen.openapi.yaml -o $(OPENAPI_DIR)
+	cd $(CURDIR)/examples/tsdb/proto && $(BUF) generate $(FROM_ROOT) --template buf.gen.yaml
+
+.PHONY: check-proto
+check-proto: ## Fail if the generated code is not what the protocol generates
+	tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT
+	cd $(CURDIR)/proto && $(BUF) generate -o "$$tmp/proto" && $(BUF) generate --template buf.gen.openapi.yaml -o "$$tmp"
+	cd $(CURDIR)/examples/tsdb/proto && $(BUF) generate $(FROM_ROOT) --template buf.gen.yaml -o "$$tmp/examples/tsdb/proto"
+	sums() { cd "$$1" && find $(PROTO_DIRS) -name '*.pb.go' -exec sha256sum {} + | sort -k 2; }
+	diff <(sums $(CURDIR)) <(sums "$$tmp") && cmp {$(OPENAPI_DIR),"$$tmp"}/openapi.json && cmp {$(OPENAPI_DIR),"$$tmp"}/openapi_v1.json ||
+	  { echo 'run make proto, and commit what it changes' >&2; exit 1; }
+
+.PHONY: proto-lint
+proto-lint: ## Check the style of the protocol
+	cd $(CURDIR)/proto && $(BUF) lint
+	cd $(CURDIR)/examples/tsdb/proto && $(BUF) lint $(FROM_ROOT)
+
+.PHONY: docs
+docs: ## Generate the references in docs: flags, metrics, metactl, errors and packages
+	$(GO) test ./cmd/metasrv -run '^TestReference$$' -update
+	$(GO) test ./cmd/metactl -run '^TestReference$$' -update
+	$(GO) test ./server/internal/gateway -run '^TestErrorReference$$' -update
+	$(GO) test ./internal/devtools/layers -run '^TestPackageList$$' -update
+
 .PHONY: screenshots
 screenshots: ## Take pictures of the console after HISTORY (13m) of load: docs/console.png, and all pages in bin/screenshots
 	@.ci/chromium > /dev/null || { echo 'this needs Chromium. CHROMIUM=PATH names it' >&2; exit 1; }
@@ -218,17 +221,7 @@ screenshots: ## Take pictures of the console after HISTORY (13m) of load: docs/c
 	$(GO) test -C examples/tsdb ./consoletest -v -count=1 -timeout 0 -run TestScreenshots -screenshots $(BIN)/screenshots $(if $(HISTORY),-history $(HISTORY))
 	cp $(BIN)/screenshots/overview-light.png docs/console.png
 
-# In simulated time, timers that fire on two processors at once crash the race detector of Go 1.26
-# (golang/go#78156). It finds races on one processor, too.
-# Under the race detector, tests compute more than they wait. Too many at once miss their timeouts.
-.PHONY: race
-race: programs ## Run every test of all modules under the race detector (needs a C compiler)
-	@E2E_BIN=$(BIN) CGO_ENABLED=1 $(call go-test,-suite all,-count=1 -race -cpu 1 -p $$(getconf _NPROCESSORS_ONLN) -parallel 4)
-
-.PHONY: race-sample
-race-sample: ## Run the short tests that are nearest to the current change under the race detector
-	@$(list-changes)
-	CGO_ENABLED=1 $(call go-test,-suite unmarked -changed $(CHANGES) -sample,-count=1 -race -cpu 1 -short)
+##@ Test under faults
 
 # The targets that search for faults draw a new base seed, unless FIRST is set. SEED repeats one
 # schedule. A search runs a number of schedules in each of two processes. LINEAR_SECONDS ends it
@@ -281,6 +274,73 @@ mixed-scenarios: ## Check the scheduler on 200 generated clusters and loads (SCH
 	@$(NEW_SEED)
 	GOGC=400 SCHEDULES=$${SCHEDULES:-200} $(GO) test -v -count=1 -timeout 0 -run '^TestMixedScenarios$$' ./scheduler/simulate
 
+.PHONY: soak
+soak: ## Disturb real processes for DURATION (such as 1h) from SEED, and check what their clients saw
+	@$(NEW_SEED)
+	DURATION=$(DURATION) $(GO) test -count=1 -v -timeout 0 -run TestSoak ./cmd/metasrv/e2e
+
+# make chaos also runs datanodes that lack these fences, and expects that it
+# finds lost or wrong rows. FENCES="in-sync epoch" tries both. Without the fence "epoch", that can
+# take several minutes, so make fences checks it. SEED repeats a run without these datanodes.
+# FIRST is the seed of a run with them.
+#
+# With BALANCE=, metasrv moves no regions because of their load. EXTRA_TIME=1m gives the cluster
+# more time to recover. SLACK=3m also lengthens leases and elections, for an overloaded machine.
+#
+# With OLD="datanodes frontends", or one of the two, these nodes run the latest release, or FROM.
+OLD_TSDB = $(BIN)/released/$(call commits,$(FROM))/tsdb
+FENCES ?= in-sync
+BALANCE ?= 1
+CHAOS_TIME = $(if $(SLACK),-slack $(SLACK)) $(if $(EXTRA_TIME),-extra-time $(EXTRA_TIME))
+
+.PHONY: chaos
+chaos: build ## Disturb a whole database for DURATION (such as 1h) from SEED, and check that nothing acknowledged is lost
+	@$(if $(OLD),$(MAKE) -s $(OLD_TSDB))
+	$(BIN)/chaos $(BINARIES) $(OLD:%=-old-% $(OLD_TSDB)) -duration $(DURATION) -seed $(or $(SEED),$(FIRST),0) $(if $(BALANCE),-balance) $(CHAOS_TIME)
+	$(if $(SEED),,$(if $(FENCES),$(MAKE) broken-datanodes))
+
+.PHONY: chaos-replay
+chaos-replay: build ## Repeat the chaos runs that once failed
+	@failed=
+	for list in examples/tsdb/chaos/testdata/*.faults; do $(BIN)/chaos $(BINARIES) -replay "$$list" $(CHAOS_TIME) || failed=1; done
+	[ -z "$$failed" ]
+
+define KIT_HISTORY
+private='unshare --mount --propagation private'
+$$private true 2> /dev/null || private=
+$(GO) test -count=1 -v -timeout 0 -exec "$$private" ./internal/devtools/kithistory -run '^TestKitHistory$$' \
+  -metasrv $(BIN)/metasrv -duration $(DURATION) -only '$(ONLY)'
+endef
+
+# In a private mount namespace, the disks of the datanodes are unmounted even if the test is killed.
+.PHONY: kit-history
+kit-history: pebble ## Check histories of examples/pebble under faults and power cuts, for DURATION from SEED (ONLY='power cut')
+	@$(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/metasrv
+	$(KIT_HISTORY) -program $(BIN)/pebble
+
+MINIO ?= minio
+SHARED_STORAGE = $(GO) test -count=1 -v -timeout 30m ./internal/devtools/kithistory -minio $(MINIO) -metasrv $(BIN)/metasrv -program $(BIN)/kv -compare-and-set=false
+
+.PHONY: shared-storage
+shared-storage: ## Check histories of examples/kv on an S3 server, and the times of a failover and a drain (needs MINIO)
+	@$(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/metasrv ./examples/kv
+	$(SHARED_STORAGE) -run '^TestSharedStorage$$'
+
+.PHONY: node-faults
+node-faults: ## Time the failover of datanodes that send heartbeats but can't serve (needs strace), then run full load for DURATION
+	$(GO) test -C examples/tsdb ./internal/nodefault -count=1 -v -vet=off -timeout 0 -measure -load $(DURATION)
+
+##@ Check that the tests find planted faults
+
+.PHONY: fences
+fences: ## Remove each guard that keeps a region to one writer, and check that its test fails
+	$(GO) run ./internal/devtools/fences
+
+.PHONY: fences-sample
+fences-sample: ## Run make fences for the guards that are nearest to the current change
+	@$(list-changes)
+	$(GO) run ./internal/devtools/fences -changed $(CHANGES)
+
 .PHONY: broken
 broken: broken-members broken-regions broken-datanodes ## Check that the fault tests catch members and datanodes that lack a guard
 
@@ -314,46 +374,6 @@ broken-regions:
 	BROKEN=1 $(GO) test -count=1 -v -vet=off -timeout 0 -run '^TestChecksDetectFaults$$' ./server/regionsim
 	$(GO) run ./internal/devtools/fences -random
 
-.PHONY: fences
-fences: ## Remove each guard that keeps a region to one writer, and check that its test fails
-	$(GO) run ./internal/devtools/fences
-
-.PHONY: fences-sample
-fences-sample: ## Run make fences for the guards that are nearest to the current change
-	@$(list-changes)
-	$(GO) run ./internal/devtools/fences -changed $(CHANGES)
-
-.PHONY: soak
-soak: ## Disturb real processes for DURATION (such as 1h) from SEED, and check what their clients saw
-	@$(NEW_SEED)
-	DURATION=$(DURATION) $(GO) test -count=1 -v -timeout 0 -run TestSoak ./cmd/metasrv/e2e
-
-# make chaos also runs datanodes that lack these fences, and expects that it
-# finds lost or wrong rows. FENCES="in-sync epoch" tries both. Without the fence "epoch", that can
-# take several minutes, so make fences checks it. SEED repeats a run without these datanodes.
-# FIRST is the seed of a run with them.
-#
-# With BALANCE=, metasrv moves no regions because of their load. EXTRA_TIME=1m gives the cluster
-# more time to recover. SLACK=3m also lengthens leases and elections, for an overloaded machine.
-#
-# With OLD="datanodes frontends", or one of the two, these nodes run the latest release, or FROM.
-OLD_TSDB = $(BIN)/released/$(call commits,$(FROM))/tsdb
-FENCES ?= in-sync
-BALANCE ?= 1
-CHAOS_TIME = $(if $(SLACK),-slack $(SLACK)) $(if $(EXTRA_TIME),-extra-time $(EXTRA_TIME))
-
-.PHONY: chaos
-chaos: build ## Disturb a whole database for DURATION (such as 1h) from SEED, and check that nothing acknowledged is lost
-	@$(if $(OLD),$(MAKE) -s $(OLD_TSDB))
-	$(BIN)/chaos $(BINARIES) $(OLD:%=-old-% $(OLD_TSDB)) -duration $(DURATION) -seed $(or $(SEED),$(FIRST),0) $(if $(BALANCE),-balance) $(CHAOS_TIME)
-	$(if $(SEED),,$(if $(FENCES),$(MAKE) broken-datanodes))
-
-.PHONY: chaos-replay
-chaos-replay: build ## Repeat the chaos runs that once failed
-	@failed=
-	for list in examples/tsdb/chaos/testdata/*.faults; do $(BIN)/chaos $(BINARIES) -replay "$$list" $(CHAOS_TIME) || failed=1; done
-	[ -z "$$failed" ]
-
 .PHONY: broken-datanodes
 broken-datanodes: build overlays
 	@for fence in $(FENCES); do
@@ -364,36 +384,12 @@ broken-datanodes: build overlays
 	  $(BIN)/chaos $(BINARIES) -tsdb $(BIN)/tsdb-broken -broken "$$fence" "$${faults[@]}" -seed $(or $(FIRST),0) $(CHAOS_TIME)
 	done
 
-# In a private mount namespace, the disks of the datanodes are unmounted even if the test is killed.
-.PHONY: kit-history
-kit-history: pebble ## Check histories of examples/pebble under faults and power cuts, for DURATION from SEED (ONLY='power cut')
-	@$(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/metasrv
-	$(KIT_HISTORY) -program $(BIN)/pebble
+.PHONY: planted-faults
+planted-faults: ## Check that each strict or shared scenario of metactl check datanode finds a fault that is planted in examples/kv
+	$(GO) test -count=1 -v -run PlantedFaults ./internal/conformance -strict
+	$(GO) test -count=1 -v -timeout 30m -parallel 3 -run PlantedFaults ./internal/conformance -shared
 
-.PHONY: mixed-history
-mixed-history: $(BIN)/released/$(call commits,0.3.0)/kv ## Like kit-history, with examples/kv of this commit beside that of 0.3.0
-	@$(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/metasrv ./examples/kv
-	$(KIT_HISTORY) -program $(BIN)/kv -released $< -compare-and-set=false
-
-.PHONY: shared-storage
-shared-storage: ## Check histories of examples/kv on an S3 server, and the times of a failover and a drain (needs MINIO)
-	@$(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/metasrv ./examples/kv
-	$(SHARED_STORAGE) -run '^TestSharedStorage$$'
-
-.PHONY: bench-shared-storage
-bench-shared-storage: ## Measure the latency of a write on an S3 server, and its requests to the store (needs MINIO)
-	@$(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/metasrv ./examples/kv
-	$(SHARED_STORAGE) -run '^$$' -bench SharedWrite -benchtime 1x -count $(ROUNDS)
-
-MINIO ?= minio
-SHARED_STORAGE = $(GO) test -count=1 -v -timeout 30m ./internal/devtools/kithistory -minio $(MINIO) -metasrv $(BIN)/metasrv -program $(BIN)/kv -compare-and-set=false
-
-define KIT_HISTORY
-private='unshare --mount --propagation private'
-$$private true 2> /dev/null || private=
-$(GO) test -count=1 -v -timeout 0 -exec "$$private" ./internal/devtools/kithistory -run '^TestKitHistory$$' \
-  -metasrv $(BIN)/metasrv -duration $(DURATION) -only '$(ONLY)'
-endef
+##@ Test the examples and the deployments
 
 # The example database keeps up to 71 MiB of log.
 .PHONY: conformance
@@ -410,11 +406,6 @@ conformance: programs ## Run metactl check datanode on examples/kv, examples/peb
 	wait $$shared || failed=1
 	wait $$kv && exit $$failed
 
-.PHONY: planted-faults
-planted-faults: ## Check that each strict or shared scenario of metactl check datanode finds a fault that is planted in examples/kv
-	$(GO) test -count=1 -v -run PlantedFaults ./internal/conformance -strict
-	$(GO) test -count=1 -v -timeout 30m -parallel 3 -run PlantedFaults ./internal/conformance -shared
-
 # The .proto files are those that the manual names. ONLY=creation,failover selects scenarios.
 .PHONY: python
 python: build ## Run metactl check datanode on examples/python (needs PYTHON with grpcio and protobuf, protoc, and grpc_python_plugin)
@@ -423,22 +414,14 @@ python: build ## Run metactl check datanode on examples/python (needs PYTHON wit
 	  $$(sed -n '/grpc_tools.protoc/{n;p;}' docs/datanode-protocol.md)
 	$(BIN)/metactl check datanode --strict $(if $(ONLY),--only $(ONLY)) -- $(or $(PYTHON),python3) examples/python/datanode.py {id} {addr} {dir} {metasrv}
 
-.PHONY: chaos-times
-chaos-times: build ## Measure how long 500 regions of a killed datanode can't be written, and what a restart or drain costs clients
-	@$(BIN)/chaos $(BINARIES) -times
-
-.PHONY: tsdb-load
-tsdb-load: build ## Measure how many rows and queries a second the example database does for more and more clients
-	@$(BIN)/chaos $(BINARIES) -load
-
 .PHONY: sql-compare
 sql-compare: $(BIN)/released/$(call commits,0.2.0)/tsdb ## Compare the example database's SQL answers with MariaDB's and a release's (needs mariadb-server; ONLY=regexp)
 	@$(NEW_SEED)
 	$(GO) test -C examples/tsdb ./frontend -count=1 -v -timeout 1h -tags enginetest -run '^TestAgainst(MariaDB|EngineTests)' -mariadb -release $< -only "$${ONLY:-}"
 
-.PHONY: node-faults
-node-faults: ## Time the failover of datanodes that send heartbeats but can't serve (needs strace), then run full load for DURATION
-	$(GO) test -C examples/tsdb ./internal/nodefault -count=1 -v -vet=off -timeout 0 -measure -load $(DURATION)
+.PHONY: sql-record
+sql-record: ## Record the answers that make simulations compares with (needs mariadb-server, and MYSQLD=path of MySQL 8.4)
+	$(GO) test -C examples/tsdb ./frontend -count=1 -tags enginetest -run '^TestRecordAnswers' -record "$${MYSQLD:?name the mysqld of MySQL 8.4}"
 
 .PHONY: prometheus
 prometheus: ## Let Prometheus write to the example database for DURATION (5m) under faults, and compare all samples (needs prometheus, or PROMETHEUS=/path)
@@ -446,45 +429,6 @@ prometheus: ## Let Prometheus write to the example database for DURATION (5m) un
 	$(GO) build -C examples/tsdb -o $(BIN)/ ./cmd/tsdb
 	$(GO) test -C examples/tsdb ./prometheustest -count=1 -v -vet=off -timeout 0 -bin $(BIN) -prometheus '$(or $(PROMETHEUS),prometheus)' \
 	  $(if $(filter-out file,$(origin DURATION)),-duration $(DURATION))
-
-.PHONY: sql-record
-sql-record: ## Record the answers that make simulations compares with (needs mariadb-server, and MYSQLD=path of MySQL 8.4)
-	$(GO) test -C examples/tsdb ./frontend -count=1 -tags enginetest -run '^TestRecordAnswers' -record "$${MYSQLD:?name the mysqld of MySQL 8.4}"
-
-# OLD_DATANODE=bin/released/COMMIT/tsdb checks the answers with datanodes that make upgrade has built.
-.PHONY: tsdb-query
-tsdb-query: ## Measure queries over a million rows in the example database and in MariaDB (needs mariadb-server)
-	@$(GO) build -o $(BIN)/ ./cmd/metasrv
-	$(GO) build -C examples/tsdb -o $(BIN)/ ./cmd/tsdb ./querybench
-	$(BIN)/querybench -metasrv $(BIN)/metasrv -tsdb $(BIN)/tsdb -old-datanode '$(OLD_DATANODE)'
-
-.PHONY: tsdb-ingest
-tsdb-ingest: ## Measure what a sample of Prometheus costs in the example database (INGEST_FLAGS='-hosts 10 -scrapes 40')
-	@$(GO) build -o $(BIN)/ ./cmd/metasrv
-	$(GO) build -C examples/tsdb -o $(BIN)/ ./cmd/tsdb ./internal/ingestbench
-	for samples in 2000 500; do $(BIN)/ingestbench -metasrv $(BIN)/metasrv -tsdb $(BIN)/tsdb -samples $$samples $(INGEST_FLAGS); done
-
-.PHONY: demo
-demo: ## Show a whole cluster surviving the loss of its leader, of a datanode and of all members, then end it
-	@echo 'Building metasrv (1 of 2). The first build downloads and compiles its libraries, which takes minutes.'
-	$(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/metasrv $(if $(TLS),./cmd/metactl)
-	echo "Building the example database and the demonstration (2 of 2), after $$SECONDS s."
-	$(GO) build -C examples/tsdb -ldflags "$(EXAMPLE_SOURCE)" -o $(BIN)/ ./cmd/tsdb ./demo
-	echo "Starting the cluster, after $$SECONDS s."
-	$(BIN)/demo $(BINARIES) $(if $(TLS),-tls)
-
-.PHONY: run
-run: build ## Run a cluster that follows its load until Ctrl-C (LOAD=1 puts load on it, TLS=1 encrypts)
-	$(BIN)/demo $(BINARIES) -platform $(BIN)/platform -stay $(if $(LOAD),-load) $(if $(TLS),-tls)
-
-.PHONY: fleet
-fleet: build ## Check in some minutes that a cluster grows with its load from three datanodes to five, and shrinks again
-	@$(BIN)/demo $(BINARIES) -platform $(BIN)/platform -fleet $(if $(TLS),-tls)
-
-# Without DURATION it takes five and a half minutes.
-.PHONY: balance
-balance: build ## Show for DURATION (such as 5m) how regions move by load, and how a hot one is split; SCENE=moves or split
-	@$(BIN)/balance $(BINARIES) $(if $(SCENE),-scene $(SCENE)) $(if $(filter-out file,$(origin DURATION)),-duration $(DURATION))
 
 # remove_all_sd leaves out most of service discovery, which takes long to build.
 .PHONY: alerts
@@ -515,14 +459,51 @@ kubernetes-e2e: ## Test the chart and the controller under writes, in new namesp
 	$(or $(LOAD_IMAGE),tools/kubernetes/e2e/load-into-kind $(CONTEXT:kind-%=%)) $(E2E_IMAGE) $(BIN)/{metasrv,metactl,metasrv-controller,tsdb,writer}
 	$(GO) test -C tools/kubernetes/e2e -v -count=1 -timeout 2h -parallel 3 -context '$(CONTEXT)' -image $(E2E_IMAGE) -wrapper '$(WRAPPER)' $(TESTFLAGS)
 
-.PHONY: check-install
-check-install: ## Install the current commit with go install, as after a release, and run it
-	$(GO) test -C tools/release -count=1 -v .
+##@ Compare with earlier releases
 
-.PHONY: release
-release: ## Tag the current commit as VERSION (such as v0.4.0) of metasrv and of tsdb; nothing is pushed
-	@$(GO) build -C tools/release -o $(BIN)/release .
-	$(BIN)/release "$(VERSION)"
+$(BIN)/released/%/kv:
+	@GO='$(GO)' tools/released build $* $(@D) examples/kv
+
+$(BIN)/released/%/tsdb:
+	@GO='$(GO)' tools/released build $* $(@D) cmd/metasrv cmd/metactl examples/tsdb/cmd/tsdb
+
+.PHONY: upgrade
+upgrade: build ## Upgrade a whole database under writes from the latest release, or from those in FROM (0.2.0, a commit, or all)
+	@for commit in $(call commits,$(FROM)); do
+	  tools/released available "$$commit" || continue
+	  old=$(BIN)/released/$$commit
+	  $(MAKE) -s "$$old/tsdb"
+	  $(BIN)/chaos $(BINARIES) -upgrade "$$old" -seed $(or $(SEED),$(FIRST),0) $(CHAOS_TIME)
+	done
+
+.PHONY: mixed-history
+mixed-history: $(BIN)/released/$(call commits,0.3.0)/kv ## Like kit-history, with examples/kv of this commit beside that of 0.3.0
+	@$(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/metasrv ./examples/kv
+	$(KIT_HISTORY) -program $(BIN)/kv -released $< -compare-and-set=false
+
+.PHONY: api
+api: ## Compare the exported Go API with the releases: no change may be incompatible
+	@tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT
+	$(GO) test -C tools/api .
+	for commit in $(RELEASED) $$(git describe --tags --abbrev=0 --match 'v[0-9]*' 2>/dev/null); do
+	  tools/released available "$$commit" || continue
+	  tools/released unpack "$$commit" "$$tmp/$$commit"
+	done
+	[ -z "$$(ls "$$tmp")" ] || $(GO) run -C tools/api . $(CURDIR) "$$tmp"/*
+
+# .ci/changed says where the current change begins.
+.PHONY: proto-breaking
+proto-breaking: ## Compare the protocol with the releases and with BASE: nothing that is promised may change
+	@base=$$(.ci/changed --base)
+	tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT
+	for commit in $(RELEASED) $$(git describe --tags --abbrev=0 --match 'v[0-9]*' 2>/dev/null) $$base; do
+	  tools/released available "$$commit" || continue
+	  echo "comparing the protocol with $$commit"
+	  tools/released unpack "$$commit:proto" "$$tmp/$$commit"
+	  (cd proto && $(BUF) breaking --against "$$tmp/$$commit")
+	done
+
+##@ Measure
 
 # What `make bench-etcd` measures: see docs/performance.md.
 ROUNDS ?= 2
@@ -552,13 +533,10 @@ bench-kit: bench-tools pebble ## Compare examples/pebble with etcd (DURATION=10s
 	$(BIN)/bench kit -metasrv $(BIN)/metasrv -etcd $(BIN)/etcd -program $(BIN)/pebble -kv $(BIN)/kv \
 	  -duration $(DURATION) -rounds $(ROUNDS) -clients $(CLIENTS) -only '$(ONLY)' $(KIT_FLAGS)
 
-.PHONY: table-limits
-table-limits: DURATION = 10s
-table-limits: ROUNDS = 3
-table-limits: pebble ## Check on an idle machine that a table gets its limit, and spares its neighbour (DURATION=10s ROUNDS=3)
-	$(GO) build -o $(BIN)/ ./cmd/metasrv
-	cd bench && $(GO) build -o $(BIN)/ .
-	$(BIN)/bench kit -metasrv $(BIN)/metasrv -program $(BIN)/pebble -duration $(DURATION) -rounds $(ROUNDS) -only limits
+.PHONY: bench-shared-storage
+bench-shared-storage: ## Measure the latency of a write on an S3 server, and its requests to the store (needs MINIO)
+	@$(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/metasrv ./examples/kv
+	$(SHARED_STORAGE) -run '^$$' -bench SharedWrite -benchtime 1x -count $(ROUNDS)
 
 .PHONY: bench-quick
 bench-quick: bench-tools ## Show in a minute or two that the comparison works; its results mean nothing
@@ -568,46 +546,145 @@ bench-quick: bench-tools ## Show in a minute or two that the comparison works; i
 bench-go: ## Run each benchmark of Go once, to show that it works
 	@$(call each-module,$(GO) test -p 1 -timeout 45m -run '^$$' -bench . -benchtime 1x $(PACKAGES))
 
-.PHONY: docs
-docs: ## Generate the references in docs: flags, metrics, metactl, errors and packages
-	$(GO) test ./cmd/metasrv -run '^TestReference$$' -update
-	$(GO) test ./cmd/metactl -run '^TestReference$$' -update
-	$(GO) test ./server/internal/gateway -run '^TestErrorReference$$' -update
-	$(GO) test ./internal/devtools/layers -run '^TestPackageList$$' -update
+.PHONY: table-limits
+table-limits: DURATION = 10s
+table-limits: ROUNDS = 3
+table-limits: pebble ## Check on an idle machine that a table gets its limit, and spares its neighbour (DURATION=10s ROUNDS=3)
+	$(GO) build -o $(BIN)/ ./cmd/metasrv
+	cd bench && $(GO) build -o $(BIN)/ .
+	$(BIN)/bench kit -metasrv $(BIN)/metasrv -program $(BIN)/pebble -duration $(DURATION) -rounds $(ROUNDS) -only limits
 
-.PHONY: proto
-proto: ## Generate the Go code of the protocol, and the OpenAPI documents
-	cd $(CURDIR)/proto && $(BUF) generate && $(BUF) generate --template buf.gen.openapi.yaml -o $(OPENAPI_DIR)
-	cd $(CURDIR)/examples/tsdb/proto && $(BUF) generate $(FROM_ROOT) --template buf.gen.yaml
+.PHONY: chaos-times
+chaos-times: build ## Measure how long 500 regions of a killed datanode can't be written, and what a restart or drain costs clients
+	@$(BIN)/chaos $(BINARIES) -times
 
-.PHONY: check-proto
-check-proto: ## Fail if the generated code is not what the protocol generates
-	tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT
-	cd $(CURDIR)/proto && $(BUF) generate -o "$$tmp/proto" && $(BUF) generate --template buf.gen.openapi.yaml -o "$$tmp"
-	cd $(CURDIR)/examples/tsdb/proto && $(BUF) generate $(FROM_ROOT) --template buf.gen.yaml -o "$$tmp/examples/tsdb/proto"
-	sums() { cd "$$1" && find $(PROTO_DIRS) -name '*.pb.go' -exec sha256sum {} + | sort -k 2; }
-	diff <(sums $(CURDIR)) <(sums "$$tmp") && cmp {$(OPENAPI_DIR),"$$tmp"}/openapi.json && cmp {$(OPENAPI_DIR),"$$tmp"}/openapi_v1.json ||
-	  { echo 'run make proto, and commit what it changes' >&2; exit 1; }
+.PHONY: tsdb-load
+tsdb-load: build ## Measure how many rows and queries a second the example database does for more and more clients
+	@$(BIN)/chaos $(BINARIES) -load
 
-.PHONY: proto-lint
-proto-lint: ## Check the style of the protocol
-	cd $(CURDIR)/proto && $(BUF) lint
-	cd $(CURDIR)/examples/tsdb/proto && $(BUF) lint $(FROM_ROOT)
+# OLD_DATANODE=bin/released/COMMIT/tsdb checks the answers with datanodes that make upgrade has built.
+.PHONY: tsdb-query
+tsdb-query: ## Measure queries over a million rows in the example database and in MariaDB (needs mariadb-server)
+	@$(GO) build -o $(BIN)/ ./cmd/metasrv
+	$(GO) build -C examples/tsdb -o $(BIN)/ ./cmd/tsdb ./querybench
+	$(BIN)/querybench -metasrv $(BIN)/metasrv -tsdb $(BIN)/tsdb -old-datanode '$(OLD_DATANODE)'
 
-$(BIN)/released/%/kv:
-	@GO='$(GO)' tools/released build $* $(@D) examples/kv
+.PHONY: tsdb-ingest
+tsdb-ingest: ## Measure what a sample of Prometheus costs in the example database (INGEST_FLAGS='-hosts 10 -scrapes 40')
+	@$(GO) build -o $(BIN)/ ./cmd/metasrv
+	$(GO) build -C examples/tsdb -o $(BIN)/ ./cmd/tsdb ./internal/ingestbench
+	for samples in 2000 500; do $(BIN)/ingestbench -metasrv $(BIN)/metasrv -tsdb $(BIN)/tsdb -samples $$samples $(INGEST_FLAGS); done
 
-$(BIN)/released/%/tsdb:
-	@GO='$(GO)' tools/released build $* $(@D) cmd/metasrv cmd/metactl examples/tsdb/cmd/tsdb
+##@ Package and release
 
-.PHONY: upgrade
-upgrade: build ## Upgrade a whole database under writes from the latest release, or from those in FROM (0.2.0, a commit, or all)
-	@for commit in $(call commits,$(FROM)); do
-	  tools/released available "$$commit" || continue
-	  old=$(BIN)/released/$$commit
-	  $(MAKE) -s "$$old/tsdb"
-	  $(BIN)/chaos $(BINARIES) -upgrade "$$old" -seed $(or $(SEED),$(FIRST),0) $(CHAOS_TIME)
+# $(call list-libraries,module,programs) prints the input of internal/devtools/notices.
+list-libraries = CGO_ENABLED=0 GOOS=linux $(GO) list -C $(1) -deps -json=Dir,ImportPath,Module,EmbedFiles $(2)
+
+.PHONY: licences
+licences: ## Write the licences of metasrv and of the libraries in its programs to bin/licences
+	mkdir -p $(BIN)/licences
+	cp LICENSE $(BIN)/licences/
+	$(call list-libraries,.,./cmd/metasrv ./cmd/metactl) |
+	  GOOS= GOARCH= $(GO) run ./internal/devtools/notices > $(BIN)/licences/THIRD-PARTY-NOTICES
+
+# Programs that run on every Linux, also where there is no other file.
+.PHONY: static
+static: licences ## Build bin/static/metasrv and bin/static/metactl, which need no libraries
+	CGO_ENABLED=0 GOOS=linux $(GO) build -trimpath -ldflags "-s -w $(SOURCE)" -o $(BIN)/static/ ./cmd/...
+
+# The folder has the layout of /usr/share. Without variables such as METACTL_ENDPOINTS, the defaults
+# in the manual are those of the programs.
+SHARE ?= $(BIN)/share
+
+.PHONY: man
+man: ## Write manual pages, and completion for bash, zsh and fish, to bin/share
+	GOOS= GOARCH= $(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/...
+	mkdir -p $(SHARE)/{man/man1,bash-completion/completions,zsh/site-functions,fish/vendor_completions.d}
+	for program in metasrv metactl; do
+	  rm -f $(SHARE)/man/man1/$$program{,-*}.1 # also pages of commands that are gone
+	  env -i $(BIN)/$$program man $(SHARE)/man/man1
+	  $(BIN)/$$program completion bash > $(SHARE)/bash-completion/completions/$$program
+	  $(BIN)/$$program completion zsh > $(SHARE)/zsh/site-functions/_$$program
+	  $(BIN)/$$program completion fish > $(SHARE)/fish/vendor_completions.d/$$program.fish
 	done
+
+# The version of the packages, unless VERSION is set: the tag of this commit, such as v1.2.3. A commit
+# without a tag has the release number, its time and its name, so that later commits have higher versions.
+NUMBER = $(shell sed -n 's/^const Number = "\(.*\)"$$/\1/p' internal/release/release.go)
+PACKAGED = $(shell git describe --tags --exact-match --match 'v[0-9]*' 2>/dev/null || \
+	echo "v$(NUMBER)+git$$(TZ=UTC git log -1 --date=format-local:%Y%m%d%H%M%S --format=%cd.%h 2>/dev/null)")
+NFPM := $(GO) tool -modfile=$(CURDIR)/tools/packages/go.mod -n nfpm
+
+# GOARCH=arm64 builds them for another processor. The same commit gives the same files.
+.PHONY: packages
+packages: static man ## Build a deb and an rpm in bin/packages
+	@rm -rf $(BIN)/packages && mkdir -p $(BIN)/packages
+	export VERSION='$(or $(VERSION),$(PACKAGED))' GOARCH=$$($(GO) env GOARCH) SOURCE_DATE_EPOCH=$$(git log -1 --format=%ct 2>/dev/null || date +%s)
+	nfpm=$$(GOOS= GOARCH= $(NFPM)) # the path of nfpm, built for this machine
+	for kind in deb rpm; do
+	  "$$nfpm" package --config deploy/packages/nfpm.yaml --packager $$kind --target $(BIN)/packages/
+	done
+
+.PHONY: check-packages
+check-packages: packages ## Install, use, upgrade and remove the packages in a clean Debian (needs root)
+	deploy/packages/check
+
+IMAGE ?= metasrv
+
+# Only the image has the controller, so its notices differ from those of the packages.
+.PHONY: image-licences
+image-licences:
+	mkdir -p $(BIN)/image-licences
+	cp LICENSE $(BIN)/image-licences/
+	{ $(call list-libraries,.,./cmd/metasrv ./cmd/metactl) && $(call list-libraries,deploy/controller,.); } |
+	  GOOS= GOARCH= $(GO) run ./internal/devtools/notices > $(BIN)/image-licences/THIRD-PARTY-NOTICES
+
+.PHONY: image-files
+image-files: static image-licences
+	CGO_ENABLED=0 GOOS=linux $(GO) build -C deploy/controller -trimpath -ldflags "-s -w" -o $(BIN)/static/metasrv-controller .
+
+.PHONY: image
+image: image-files ## Build the container image IMAGE (metasrv) with docker or podman, or else with buildah as bin/image.tar
+	@export BIN=$(BIN)
+	for engine in docker podman; do
+	  if $$engine info > /dev/null 2>&1; then
+	    $$engine build --file deploy/docker/Dockerfile --tag '$(IMAGE)' .
+	    exec deploy/docker/check
+	  fi
+	done
+	deploy/docker/buildah '$(IMAGE)' $(BIN)/image.tar
+
+EXAMPLE_IMAGE ?= metasrv-tsdb:dev
+
+.PHONY: example-image
+example-image: ## Build the image EXAMPLE_IMAGE (metasrv-tsdb:dev) of the example database, with docker, podman or buildah
+	@files=$(BIN)/example-image
+	CGO_ENABLED=0 GOOS=linux $(GO) build -C examples/tsdb -trimpath -ldflags "-s -w $(EXAMPLE_SOURCE)" -o $$files/ ./cmd/tsdb
+	cp LICENSE $$files/
+	$(call list-libraries,examples/tsdb,./cmd/tsdb) | GOOS= GOARCH= $(GO) run ./internal/devtools/notices > $$files/THIRD-PARTY-NOTICES
+	for engine in docker podman buildah; do
+	  if $$engine info > /dev/null 2>&1; then exec $$engine build --file deploy/docker/example.Dockerfile --tag '$(EXAMPLE_IMAGE)' $$files; fi
+	done
+	echo 'this needs docker, podman or buildah' >&2; exit 1
+
+.PHONY: dist
+dist: ## Build what a release publishes in bin/dist: programs and packages for Linux on amd64 and arm64
+	@rm -rf $(BIN)/dist && mkdir -p $(BIN)/dist
+	for arch in amd64 arm64; do
+	  GOARCH=$$arch $(MAKE) packages
+	  cp $(BIN)/packages/* $(BIN)/dist/
+	  tar -czf '$(BIN)/dist/metasrv-$(or $(VERSION),$(PACKAGED))'-linux-$$arch.tar.gz -C $(BIN)/licences LICENSE THIRD-PARTY-NOTICES -C $(BIN)/static metasrv metactl
+	done
+	cd $(BIN)/dist && sha256sum -- * > SHA256SUMS
+
+.PHONY: check-install
+check-install: ## Install the current commit with go install, as after a release, and run it
+	$(GO) test -C tools/release -count=1 -v .
+
+.PHONY: release
+release: ## Tag the current commit as VERSION (such as v0.4.0) of metasrv and of tsdb; nothing is pushed
+	@$(GO) build -C tools/release -o $(BIN)/release .
+	$(BIN)/release "$(VERSION)"
 
 .PHONY: released
 released: ## Write the descriptors of the released protocols, with which tests compare commands
@@ -617,62 +694,3 @@ released: ## Write the descriptors of the released protocols, with which tests c
 	  (cd proto && $(BUF) build "$$tmp/$$commit" --path "$$tmp/$$commit/metasrv/storage" --exclude-source-info --as-file-descriptor-set \
 	    --output "$(CURDIR)/internal/devtools/released/$$commit.binpb")
 	done
-
-# .ci/changed says where the current change begins.
-.PHONY: proto-breaking
-proto-breaking: ## Compare the protocol with the releases and with BASE: nothing that is promised may change
-	@base=$$(.ci/changed --base)
-	tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT
-	for commit in $(RELEASED) $$(git describe --tags --abbrev=0 --match 'v[0-9]*' 2>/dev/null) $$base; do
-	  tools/released available "$$commit" || continue
-	  echo "comparing the protocol with $$commit"
-	  tools/released unpack "$$commit:proto" "$$tmp/$$commit"
-	  (cd proto && $(BUF) breaking --against "$$tmp/$$commit")
-	done
-
-.PHONY: api
-api: ## Compare the exported Go API with the releases: no change may be incompatible
-	@tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT
-	$(GO) test -C tools/api .
-	for commit in $(RELEASED) $$(git describe --tags --abbrev=0 --match 'v[0-9]*' 2>/dev/null); do
-	  tools/released available "$$commit" || continue
-	  tools/released unpack "$$commit" "$$tmp/$$commit"
-	done
-	[ -z "$$(ls "$$tmp")" ] || $(GO) run -C tools/api . $(CURDIR) "$$tmp"/*
-
-.PHONY: check-workflows
-check-workflows: ## Check the workflows of GitHub Actions
-	$(GO) tool -modfile=$(CURDIR)/tools/workflows/go.mod actionlint
-
-.PHONY: fmt
-fmt: ## Format the Go code
-	$(call each-module,$(GOLANGCI) fmt --config $(LINT_CONFIG))
-
-.PHONY: check-fmt
-check-fmt: ## Fail if gofmt would change a file
-	@all=$$(git ls-files --cached --others --exclude-standard '*.go')
-	files=$$(gofmt -l $$all)
-	if [ -n "$$files" ]; then printf 'not formatted, run make fmt:\n%s\n' "$$files" >&2; exit 1; fi
-
-.PHONY: check-nolint
-check-nolint: ## Fail if a nolint comment names a linter that is not enabled
-	@enabled=$$(sed -n '/^  enable:$$/,/^$$/s/^    - //p' $(LINT_CONFIG) | paste -s -d '|' -)
-	if git grep --untracked -n -o -E '//nolint:[[:alnum:]_,]+' -- '*.go' | grep -v -E "//nolint:(($$enabled),?)+$$"; then
-	  echo 'these comments name linters that .golangci.yml does not enable' >&2; exit 1
-	fi
-
-.PHONY: lint
-lint: check-nolint ## Lint all modules: bugs, style, purity of apply code
-	$(call each-module,$(GO) vet ./...)
-	$(call each-module,$(GOLANGCI) run --config $(LINT_CONFIG) ./...,$(TOOL_MODULES))
-	$(GO) test -C tools/lint ./purity
-	$(GO) build -C tools/lint -o $(BIN)/purity ./purity
-	$(BIN)/purity ./...
-
-.PHONY: tidy-check
-tidy-check: ## Fail if go mod tidy would change a go.mod or go.sum
-	$(call each-module,$(GO) mod tidy -diff)
-
-.PHONY: clean
-clean: ## Remove what build made
-	rm -rf $(BIN)
