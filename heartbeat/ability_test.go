@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/metasrv/metasrv/heartbeat/internal/registry"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -16,7 +17,7 @@ func TestAbilitiesAreRecordedWhenTheVersionRises(t *testing.T) {
 	req.Node.Abilities = []metasrvpb.Ability{metasrvpb.Ability_ABILITY_TTL, 99} // 99 is of a later release
 	for _, want := range [][]metasrvpb.Ability{nil, req.Node.Abilities} {
 		mustBeat(t, s, req)
-		if record, err := Node(c.View(), 7); err != nil || !slices.Equal(record.Info.Abilities, want) || record.Incarnation != firstIncarnation {
+		if record, err := Node(c.View(), 7); err != nil || !slices.Equal(record.Info.Abilities, want) || record.Incarnation != registry.FirstIncarnation {
 			t.Errorf("at version %d the record is %v, %v", v.version, record, err)
 		}
 		req, v.version = &metasrvpb.HeartbeatRequest{Sequence: 2}, 4

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/testing/protocmp"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat/internal/reconcile"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -319,15 +320,15 @@ func TestInstructionsAreBounded(t *testing.T) {
 	s := c.session(t)
 	told := map[uint64]bool{}
 	for sequence := range uint64(100) {
-		resp := mustBeat(t, s, report(sequence+1, regionStats(2*maxInstructions)))
-		if len(resp.Payload) != maxInstructions {
+		resp := mustBeat(t, s, report(sequence+1, regionStats(2*reconcile.MaxInstructions)))
+		if len(resp.Payload) != reconcile.MaxInstructions {
 			t.Fatalf("%d instructions", len(resp.Payload))
 		}
 		for _, d := range decodeDrops(t, resp) {
 			told[d.ReplicaId] = true
 		}
 	}
-	if len(told) != 2*maxInstructions {
-		t.Errorf("of %d instructions %d were never given", 2*maxInstructions, 2*maxInstructions-len(told))
+	if len(told) != 2*reconcile.MaxInstructions {
+		t.Errorf("of %d instructions %d were never given", 2*reconcile.MaxInstructions, 2*reconcile.MaxInstructions-len(told))
 	}
 }

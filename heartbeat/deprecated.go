@@ -58,16 +58,6 @@ func NewTurns(n int) *Slots { return NewSlots(n) }
 // Deprecated: Use DefaultSlots.
 func DefaultTurns() int { return DefaultSlots() }
 
-// Take is another name for Acquire.
-//
-// Deprecated: Use Acquire.
-func (s *Slots) Take(ctx context.Context) error { return s.Acquire(ctx) }
-
-// Give is another name for Release.
-//
-// Deprecated: Use Release.
-func (s *Slots) Give() { s.Release() }
-
 // CountIn is the former name of SetCounters.
 //
 // Deprecated: Use SetCounters.
@@ -94,13 +84,6 @@ func (t *Tracker) MayWait(node metasrv.NodeID, now time.Time) (withheld []metasr
 // Deprecated: Use PendingHandovers.
 func (t *Tracker) HandedOver() []metasrv.RegionID {
 	return t.PendingHandovers()
-}
-
-// Doubtful is the former name of NearFailureTimeout.
-//
-// Deprecated: Use NearFailureTimeout.
-func (c Config) Doubtful() time.Duration {
-	return c.NearFailureTimeout()
 }
 
 // Failed is the former name of FailedNodes.
@@ -263,11 +246,6 @@ type Agreement = ComparisonResult
 //
 // Deprecated: Use PendingPromotion.
 type UnledRegion = PendingPromotion
-
-// Writing is the former name of HasActiveWriter.
-//
-// Deprecated: Use HasActiveWriter.
-func (v GroupView) Writing() bool { return v.HasActiveWriter() }
 
 // ForgetSince is the former name of ForgetNodesMinVersion.
 //

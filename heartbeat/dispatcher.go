@@ -10,6 +10,9 @@ import (
 	"sync/atomic"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat/internal/nodes"
+	"github.com/metasrv/metasrv/heartbeat/internal/reconcile"
+	"github.com/metasrv/metasrv/heartbeat/internal/registry"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
@@ -17,8 +20,8 @@ import (
 // it. The nodes' reports of dirty tables are then compared again. At startup, and after missing
 // changes, it marks all tables.
 type Dispatcher struct {
-	nodes   *nodeTable
-	records *recordCache
+	nodes   *nodes.Table
+	records *registry.RecordCache
 	rules   Rules
 	viewer  state.Viewer
 	feed    state.Feed
@@ -33,7 +36,7 @@ type Dispatcher struct {
 // NewDispatcher returns a Dispatcher for t. It is idle until Run is called or the first heartbeat
 // arrives.
 func NewDispatcher(t *Tracker, rules Rules, viewer state.Viewer, feed state.Feed) *Dispatcher {
-	return &Dispatcher{nodes: &t.nodes, records: &t.records, rules: rules, viewer: viewer, feed: feed, drops: newDropQueue(t, rules)}
+	return &Dispatcher{nodes: t.nodes, records: t.records, rules: rules, viewer: viewer, feed: feed, drops: newDropQueue(t, rules)}
 }
 
 // Run follows the change feed until ctx is done, and then returns nil. While it runs, changes are
@@ -125,11 +128,11 @@ func (d *Dispatcher) markAffectedNodesDirty(current func() state.View, changes [
 		if err != nil {
 			return fmt.Errorf("key %s has no node id", changes[i].Key)
 		}
-		d.nodes.update(metasrv.NodeID(node), (*nodeState).scheduleFullComparison)
+		d.nodes.Update(metasrv.NodeID(node), (*nodes.State).ScheduleFullComparison)
 	}
-	return d.rules.Concerns(current, changes, func(table metasrv.TableID, nodes []metasrv.NodeID) {
-		for _, node := range nodes {
-			d.nodes.update(node, func(ns *nodeState) { ns.markTableDirty(table) })
+	return d.rules.Concerns(current, changes, func(table metasrv.TableID, hosts []metasrv.NodeID) {
+		for _, node := range hosts {
+			d.nodes.Update(node, func(ns *nodes.State) { ns.MarkTableDirty(table) })
 		}
 	})
 }
@@ -137,12 +140,12 @@ func (d *Dispatcher) markAffectedNodesDirty(current func() state.View, changes [
 // notifyGroupMembers notifies all current and former members of the group that c modifies.
 func (d *Dispatcher) notifyGroupMembers(c *state.Change) error {
 	for _, value := range [][]byte{c.Prev, c.Value} {
-		g, err := decodeGroup(c.Key, value)
+		g, err := registry.DecodeGroup(c.Key, value)
 		if err != nil {
 			return err
 		}
 		for _, m := range g.Members {
-			d.nodes.update(metasrv.NodeID(m.NodeId), (*nodeState).markGroupChanged)
+			d.nodes.Update(metasrv.NodeID(m.NodeId), (*nodes.State).MarkGroupChanged)
 		}
 	}
 	return nil
@@ -152,12 +155,12 @@ func (d *Dispatcher) notifyGroupMembers(c *state.Change) error {
 // d.mu is held.
 func (d *Dispatcher) resyncAllNodes() error {
 	view := d.viewer.View()
-	expected, err := d.computeExpectedDigests(view)
+	expected, err := reconcile.ComputeExpectedDigests(d.rules, d.records, view)
 	if err != nil {
 		return err
 	}
 	for node := range expected {
-		d.nodes.getOrAdd(node)
+		d.nodes.GetOrAdd(node)
 	}
 	d.setExpectedDigests(expected)
 	d.revision.Store(view.Revision())
@@ -167,10 +170,10 @@ func (d *Dispatcher) resyncAllNodes() error {
 
 // setExpectedDigests sets each known node's expected digest, and schedules a full comparison of its
 // tables.
-func (d *Dispatcher) setExpectedDigests(expected map[metasrv.NodeID]*expectedDigest) {
-	for node, ns := range d.nodes.all {
-		ns.mu.Lock()
-		ns.setExpectedDigest(expected[node])
-		ns.mu.Unlock()
+func (d *Dispatcher) setExpectedDigests(expected map[metasrv.NodeID]*reconcile.ExpectedDigest) {
+	for node, ns := range d.nodes.All {
+		ns.Lock()
+		ns.SetExpectedDigest(expected[node])
+		ns.Unlock()
 	}
 }

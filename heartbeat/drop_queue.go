@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat/internal/nodes"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
@@ -48,7 +49,7 @@ type tableDrops struct {
 	id metasrv.TableID
 	// replicas is the number of replicas that the table had left at the first confirmation.
 	replicas  int
-	confirmed map[*stream][]*storagepb.DroppedReplica
+	confirmed map[*nodes.Stream][]*storagepb.DroppedReplica
 	awaited   map[metasrv.NodeID]struct{}
 	// timer ends the wait for the awaited nodes. It is nil once the table is due.
 	timer *time.Timer
@@ -86,8 +87,8 @@ func (d *Dispatcher) ConfirmDrops(ctx context.Context, proposer state.Proposer, 
 
 // rulesFor returns the rules for comparing the reports of s. If possible, they pass finished drops
 // to the queue instead of returning them.
-func (q *dropQueue) rulesFor(s *stream, v state.View) Rules {
-	rules := dropGuard{q.rules, s.node}
+func (q *dropQueue) rulesFor(s *nodes.Stream, v state.View) Rules {
+	rules := s.Node.Comparison.GuardDrops(q.rules)
 	if !q.running.Load() || v.ClusterVersion() < BatchedDropsMinVersion {
 		return rules
 	}
@@ -99,7 +100,7 @@ func (q *dropQueue) rulesFor(s *stream, v state.View) Rules {
 type queueingRules struct {
 	Rules
 	queue  *dropQueue
-	stream *stream
+	stream *nodes.Stream
 }
 
 func (r queueingRules) Agree(v state.View, reporter Reporter, table metasrv.TableID, report []RegionReport) (ComparisonResult, error) {
@@ -113,12 +114,12 @@ func (r queueingRules) Agree(v state.View, reporter Reporter, table metasrv.Tabl
 
 // add queues the replicas of table that the node of s has deleted. They replace those that s has
 // queued before.
-func (q *dropQueue) add(v state.View, s *stream, table metasrv.TableID, gone []*storagepb.DroppedReplica) error {
+func (q *dropQueue) add(v state.View, s *nodes.Stream, table metasrv.TableID, gone []*storagepb.DroppedReplica) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	t := q.tables[table]
 	if t == nil {
-		t = &tableDrops{id: table, confirmed: map[*stream][]*storagepb.DroppedReplica{}, awaited: map[metasrv.NodeID]struct{}{}}
+		t = &tableDrops{id: table, confirmed: map[*nodes.Stream][]*storagepb.DroppedReplica{}, awaited: map[metasrv.NodeID]struct{}{}}
 		if err := q.rules.PlacementsOf(v, table, func(p Placement) {
 			t.replicas++
 			t.awaited[p.Node] = struct{}{}
@@ -133,7 +134,7 @@ func (q *dropQueue) add(v state.View, s *stream, table metasrv.TableID, gone []*
 		q.tables[table] = t
 	}
 	t.confirmed[s] = gone
-	q.stopAwaiting(t, s.id)
+	q.stopAwaiting(t, s.ID)
 	return nil
 }
 
@@ -178,26 +179,26 @@ func (q *dropQueue) finish(batch []*tableDrops) {
 		q.mu.Lock()
 		if next := q.tables[t.id]; next != nil { // begun while the command was in flight
 			for s := range t.confirmed {
-				q.stopAwaiting(next, s.id)
+				q.stopAwaiting(next, s.ID)
 			}
 		}
 		q.mu.Unlock()
 		for s := range t.confirmed {
-			s.node.mu.Lock()
-			s.node.addDirtyTables(t.id)
-			s.node.mu.Unlock()
+			s.Node.Lock()
+			s.Node.Comparison.AddDirtyTables(t.id)
+			s.Node.Unlock()
 		}
 	}
 }
 
 func confirmCommand(batch []*tableDrops) *storagepb.ConfirmDropped {
 	cmd := &storagepb.ConfirmDropped{}
-	byStream := map[*stream]*storagepb.NodeDrops{}
+	byStream := map[*nodes.Stream]*storagepb.NodeDrops{}
 	for _, t := range batch {
 		for s, gone := range t.confirmed {
 			node := byStream[s]
 			if node == nil {
-				node = &storagepb.NodeDrops{NodeId: uint64(s.id), Incarnation: uint64(s.incarnation)}
+				node = &storagepb.NodeDrops{NodeId: uint64(s.ID), Incarnation: uint64(s.Incarnation)}
 				byStream[s], cmd.Nodes = node, append(cmd.Nodes, node)
 			}
 			node.Replicas = append(node.Replicas, gone...)

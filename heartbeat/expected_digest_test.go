@@ -9,6 +9,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat/digest"
+	"github.com/metasrv/metasrv/heartbeat/internal/nodes"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -234,7 +235,7 @@ func TestExpectationFindsTheDifference(t *testing.T) {
 func TestPushAsksForTheList(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, s := clusterAfterLeaderChange(t)
-		c.tracker.reconciler.fullReports.allow(time.Now(), 10*fullReportRate)
+		c.tracker.reconciler.FullReports.Allow(time.Now(), 10*nodes.FullReportRate)
 		if resp := mustBeat(t, s, digestOnlyBeat(1, twoTableStats()...)); resp.GetLeaseMs() == 0 || resp.GetFullReportWanted() {
 			t.Fatalf("got %v, want a lease, and not to be asked yet", resp)
 		}
@@ -276,22 +277,5 @@ func testLostReplicasAreNotExpected(t *testing.T) {
 			}
 			s.Close()
 		}
-	}
-}
-
-// Full reports that aren't urgent are requested one after the other.
-func TestFullReportsAreRateLimited(t *testing.T) {
-	tracker, err := NewTracker(DefaultConfig(), 1, start)
-	if err != nil {
-		t.Fatal(err)
-	}
-	asked := 0
-	for i := range 1000 { // during one second, 1,000 nodes with 1,000 replicas each
-		if tracker.reconciler.fullReports.allow(start.Add(time.Duration(i)*time.Millisecond), 1000) {
-			asked++
-		}
-	}
-	if asked != fullReportRate/1000 {
-		t.Errorf("%d nodes were asked in a second", asked)
 	}
 }

@@ -111,7 +111,7 @@ func (m *leaseModel) deliverRequest(s *modelStream) {
 
 // push responds to the last request of a stream again, as Push does.
 func (m *leaseModel) push(s *modelStream) {
-	if s.term != m.term || s.session.lastBeat.sequence == 0 || s.session.stream.needsComparison() {
+	if s.term != m.term || s.session.lastBeat.Sequence == 0 || s.session.stream.NeedsComparison() {
 		return
 	}
 	if d, ok, err := s.session.reconcile(m.t.Context(), s.session.lastBeat); err == nil && ok {

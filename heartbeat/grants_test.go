@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv/heartbeat/digest"
+	"github.com/metasrv/metasrv/heartbeat/internal/reconcile"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -170,12 +171,12 @@ func TestOnlyCurrentLeases(t *testing.T) {
 		want("a long lease runs", false)
 		// This heartbeat is in progress. Its lease length was read before leases became shorter.
 		b := s.lastBeat
-		b.sequence = 3
+		b.Sequence = 3
 		wantLease(t, mustBeat(t, s, beatWithLease(3, 2)))
 		want("the node has replaced it", true)
-		d, err := c.tracker.reconciler.decide(s.stream, c.rules, c, c.Node.View(), b, reconcileResult{lease: time.Hour})
-		if err != nil || d.lease != 3*time.Second {
-			t.Errorf("a lease of %s is granted, %v", d.lease, err)
+		d, err := c.tracker.reconciler.Decide(s.stream, c.rules, c, c.Node.View(), b, reconcile.Result{Lease: time.Hour})
+		if err != nil || d.Lease != 3*time.Second {
+			t.Errorf("a lease of %s is granted, %v", d.Lease, err)
 		}
 		want("a request of before the change was served", true)
 

@@ -7,7 +7,11 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat/internal/nodes"
+	"github.com/metasrv/metasrv/heartbeat/internal/registry"
+	"github.com/metasrv/metasrv/heartbeat/succession"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
@@ -105,7 +109,7 @@ func (e *Elections) electIfNeeded(ctx context.Context, view state.View, g *stora
 func (e *Elections) plan(view state.View, g *storagepb.GroupRecord, progress *electionState) (GroupPlan, error) {
 	now := time.Now()
 	seen, err := e.tracker.GroupView(view, g, now)
-	seen.Known, seen.Paused, seen.Quarantined = e.tracker.pauses.elapsed(progress.firstSeen, now), e.pauseReason, e.Quarantined
+	seen.Known, seen.Paused, seen.Quarantined = e.tracker.pauses.Elapsed(progress.firstSeen, now), e.pauseReason, e.Quarantined
 	return seen.Plan(e.tracker.Config()), err
 }
 
@@ -128,13 +132,6 @@ func (e *Elections) elect(ctx context.Context, g *storagepb.GroupRecord, progres
 	default:
 		e.log.Warn("the writer of a group could not be elected yet", "group", g.Name, "node_id", uint64(plan.Elect), "error", err)
 	}
-}
-
-// Command returns the ChangeGroup command that performs the planned election in g.
-func (p GroupPlan) Command(g *storagepb.GroupRecord) *storagepb.ChangeGroup {
-	return &storagepb.ChangeGroup{Name: g.Name, Version: g.Version, Change: &storagepb.ChangeGroup_Elect{Elect: &storagepb.ElectWriter{
-		NodeId: uint64(p.Elect), Incarnation: uint64(p.Incarnation), Failed: p.Failed, Unclean: p.Unclean,
-	}}}
 }
 
 // shrinkInSyncSet removes failed nodes from the group's in-sync set once the newly elected writer
@@ -177,4 +174,47 @@ func (e *Elections) resumeWriterLeases(progress *electionState) {
 		e.tracker.ResumeWriterLease(node)
 	}
 	progress.withheld = nil
+}
+
+// GroupView returns the current status of g and its members. It leaves the fields Known and Paused
+// for the caller to set.
+func (t *Tracker) GroupView(v state.View, g *storagepb.GroupRecord, now time.Time) (GroupView, error) {
+	view := GroupView{Group: g, Due: now.After(t.cfg.FirstReportDeadline()), Leased: g.WriterNodeId != 0 && now.Before(t.LeaseEnd(metasrv.NodeID(g.WriterNodeId)))}
+	for _, m := range g.Members {
+		member := GroupMember{ID: metasrv.NodeID(m.NodeId), InSync: m.InSync, Silence: t.pauses.Elapsed(t.cfg.Started, now)}
+		status, err := t.Node(v, member.ID, now)
+		switch {
+		case errors.Is(err, metasrv.ErrNodeNotFound):
+		case err != nil:
+			return GroupView{}, err
+		default:
+			member.Registered, member.CanWrite = true, registry.CanBeGroupWriter(status.Record)
+			member.Incarnation = metasrv.Incarnation(status.Record.GetIncarnation())
+			member.State, member.Report = status.State, status.Group
+			member.Draining = status.Record.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED
+			member.Silence = t.Silence(status, now)
+			member.Unreporting, member.Avoided = status.Heard && status.Age < t.cfg.Get().SuspectAfter && status.Unreported > status.Age, status.Unable != ""
+			t.fillMemberHealth(&member, now)
+			if m.CompleteStorageGeneration != nil {
+				member.Storage = EarlierStorage(status.Record, *m.CompleteStorageGeneration)
+			}
+			if m.NodeId == g.WriterNodeId && g.WriterStorageGeneration != nil {
+				member.Storage = EarlierStorage(status.Record, *g.WriterStorageGeneration)
+				view.WriterStorage = member.Storage
+			}
+		}
+		view.Members = append(view.Members, member)
+	}
+	return view, nil
+}
+
+// fillMemberHealth records whether the storage of m was rolled back (SetBack), whether its
+// promotion to writer timed out (Unable), and whether it has reported since all old leases expired
+// (Final).
+func (t *Tracker) fillMemberHealth(m *GroupMember, now time.Time) {
+	timeout := t.InstructionTimeout(m.ID, succession.PromotionTimeoutLeases*t.cfg.Lease(), now)
+	t.nodes.Update(m.ID, func(ns *nodes.State) {
+		m.SetBack, m.Final = ns.Group.RolledBack, ns.Group.Reported && t.nodes.HasReportedSinceExpiry(ns, ns.Leases.InheritedExpiry(), now)
+		m.Unable = !ns.Group.NotWritingSince.IsZero() && t.pauses.Elapsed(ns.Group.NotWritingSince, ns.Arrivals.LastBeat) >= timeout
+	})
 }

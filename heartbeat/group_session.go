@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat/internal/groups"
+	"github.com/metasrv/metasrv/heartbeat/internal/nodes"
+	"github.com/metasrv/metasrv/heartbeat/internal/registry"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -23,8 +25,8 @@ func (s *Session) inGroup() bool {
 //
 // It returns nil on a timeout, or while an in-sync change has an unknown outcome. The node then
 // keeps its previous status, and the next heartbeat retries.
-func (s *Session) groupResponse(ctx context.Context, b heartbeatSummary, proposeChanges bool) (*metasrvpb.GroupStatus, error) {
-	if !s.inGroup() || b.duplicate {
+func (s *Session) groupResponse(ctx context.Context, b nodes.HeartbeatSummary, proposeChanges bool) (*metasrvpb.GroupStatus, error) {
+	if !s.inGroup() || b.Duplicate {
 		return nil, nil
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, s.interval, errDecisionTimeout)
@@ -41,13 +43,13 @@ func (s *Session) groupResponse(ctx context.Context, b heartbeatSummary, propose
 	return nil, nil
 }
 
-func (s *Session) decideGroupAfterBarrier(ctx context.Context, b heartbeatSummary, proposeChanges bool) (*metasrvpb.GroupStatus, error) {
+func (s *Session) decideGroupAfterBarrier(ctx context.Context, b nodes.HeartbeatSummary, proposeChanges bool) (*metasrvpb.GroupStatus, error) {
 	if proposeChanges {
 		if err := s.changeGroupInSync(ctx, b); err != nil {
 			return nil, err
 		}
 	}
-	lease := s.cfg.Tracker.cfg.lease()
+	lease := s.cfg.Tracker.cfg.Lease()
 	view, err := s.cfg.Barrier.Barrier(ctx)
 	if err != nil {
 		return nil, err
@@ -55,7 +57,7 @@ func (s *Session) decideGroupAfterBarrier(ctx context.Context, b heartbeatSummar
 	if err := s.cfg.Dispatcher.catchUp(ctx, view); err != nil {
 		return nil, err
 	}
-	status, err := s.cfg.Tracker.reconciler.decideGroupStatus(s.stream, s.cfg.Viewer, view, b, lease)
+	status, err := s.cfg.Tracker.reconciler.DecideGroupStatus(s.stream, s.cfg.Viewer, view, b, lease)
 	if status != nil {
 		s.warnOfUnelectedWriter(b, status)
 	}
@@ -67,31 +69,31 @@ func (s *Session) decideGroupAfterBarrier(ctx context.Context, b heartbeatSummar
 //
 // If an earlier proposal has an unknown outcome, it proposes even an unchanged set. Once the new
 // proposal completes, the earlier one can't be applied any more.
-func (s *Session) changeGroupInSync(ctx context.Context, b heartbeatSummary) error {
+func (s *Session) changeGroupInSync(ctx context.Context, b nodes.HeartbeatSummary) error {
 	g, err := Group(s.cfg.Viewer.View(), s.record.GetInfo().GetGroup())
 	if err != nil {
 		return err
 	}
-	if s.stream.isGroupLogRolledBack(g) && isWriter(g, uint64(s.stream.id)) {
+	if s.stream.IsGroupLogRolledBack(g) && registry.IsWriter(g, uint64(s.stream.ID)) {
 		return nil // it could remove the complete nodes from the set
 	}
-	unsettled := s.stream.hasPendingChange()
-	wanted, differs := reportedInSyncSet(g, uint64(s.stream.id), b.group)
-	if !unsettled && (!differs || b.group.Version != g.Version || b.group.Epoch != g.Epoch || !isWriter(g, uint64(s.stream.id))) {
+	unsettled := s.stream.HasPendingChange()
+	wanted, differs := groups.ReportedInSyncSet(g, uint64(s.stream.ID), b.Group)
+	if !unsettled && (!differs || b.Group.Version != g.Version || b.Group.Epoch != g.Epoch || !registry.IsWriter(g, uint64(s.stream.ID))) {
 		return nil
 	}
-	end, err := s.stream.beginInSyncChange()
+	end, err := s.stream.BeginInSyncChange()
 	if err != nil {
 		return err
 	}
 	_, err = s.cfg.Proposer.Propose(ctx, state.Proposal{
 		Kind: storagepb.CommandKind_COMMAND_KIND_CHANGE_GROUP,
-		Payload: &storagepb.ChangeGroup{Name: g.Name, Version: b.group.Version, Change: &storagepb.ChangeGroup_SetInSync{
-			SetInSync: &storagepb.SetGroupInSync{NodeIds: wanted, Incarnation: uint64(s.stream.incarnation)},
+		Payload: &storagepb.ChangeGroup{Name: g.Name, Version: b.Group.Version, Change: &storagepb.ChangeGroup_SetInSync{
+			SetInSync: &storagepb.SetGroupInSync{NodeIds: wanted, Incarnation: uint64(s.stream.Incarnation)},
 		}},
 		PlannedTerm: s.cfg.Tracker.term,
 	})
-	known := err == nil || isDefiniteRefusal(err)
+	known := err == nil || groups.IsDefiniteRefusal(err)
 	end(known)
 	if !known {
 		return err
@@ -102,39 +104,6 @@ func (s *Session) changeGroupInSync(ctx context.Context, b heartbeatSummary) err
 	return nil
 }
 
-// isDefiniteRefusal reports whether err means that the state machine rejected a CHANGE_GROUP
-// command, as opposed to an unknown outcome.
-func isDefiniteRefusal(err error) bool {
-	for _, refusal := range []error{
-		metasrv.ErrGroupChanged, metasrv.ErrGroupNotFound, metasrv.ErrNodeNotInGroup, metasrv.ErrNodeNotFound,
-		metasrv.ErrStaleIncarnation, metasrv.ErrInvalidArgument,
-	} {
-		if errors.Is(err, refusal) {
-			return true
-		}
-	}
-	return false
-}
-
-// reportedInSyncSet returns the in-sync set that a writer reports, and whether it differs from the
-// group's. Followers that aren't registered in the group are left out.
-func reportedInSyncSet(g *storagepb.GroupRecord, writer uint64, r GroupReport) (wanted []uint64, differs bool) {
-	if !r.Leads {
-		return nil, false
-	}
-	wanted = append(wanted, writer)
-	for _, f := range r.Followers {
-		id := f.GetPeer().GetId()
-		if f.GetInSync() && !f.GetIsLearner() && memberOf(g, id) != nil && !slices.Contains(wanted, id) {
-			wanted = append(wanted, id)
-		}
-	}
-	for _, m := range g.Members {
-		differs = differs || m.InSync != slices.Contains(wanted, m.NodeId) || m.CompleteStorageGeneration != nil
-	}
-	return wanted, differs
-}
-
 // withholdWriterLeaseDuringRegistration blocks renewal of the group writer's lease while a member
 // registers with a different data folder. If the lease has already expired, it records that in
 // cmd.UnleasedGroupVersion. The caller must call release with the registration's error.
@@ -142,7 +111,7 @@ func (s *Session) withholdWriterLeaseDuringRegistration(cmd *storagepb.RegisterN
 	view := s.cfg.Viewer.View()
 	g, err := Group(view, cmd.GetInfo().GetGroup())
 	writer := metasrv.NodeID(g.GetWriterNodeId())
-	if err != nil || writer == 0 || view.ClusterVersion() < detachedStorageMinVersion {
+	if err != nil || writer == 0 || view.ClusterVersion() < registry.DetachedStorageMinVersion {
 		return func(error) {}
 	}
 	if s.cfg.Tracker.WithholdWriterLease(writer).Before(time.Now()) {
@@ -150,7 +119,7 @@ func (s *Session) withholdWriterLeaseDuringRegistration(cmd *storagepb.RegisterN
 	}
 	return func(err error) {
 		if errors.Is(err, metasrv.ErrOutcomeUnknown) && cmd.UnleasedGroupVersion != 0 {
-			s.cfg.Tracker.leases.recordUnknownOutcome(writer) // the command may still be executed
+			s.cfg.Tracker.recordUnknownOutcome(writer) // the command may still be executed
 		}
 		s.cfg.Tracker.ResumeWriterLease(writer)
 	}
@@ -158,19 +127,19 @@ func (s *Session) withholdWriterLeaseDuringRegistration(cmd *storagepb.RegisterN
 
 // warnOfUnelectedWriter warns, once for each epoch, if a node that wasn't elected reports itself as
 // the writer.
-func (s *Session) warnOfUnelectedWriter(b heartbeatSummary, status *metasrvpb.GroupStatus) {
-	if !b.group.Leads || status.GetWriter().GetId() == uint64(s.stream.id) || s.warnedEpoch == status.GetEpoch()+1 {
+func (s *Session) warnOfUnelectedWriter(b nodes.HeartbeatSummary, status *metasrvpb.GroupStatus) {
+	if !b.Group.Leads || status.GetWriter().GetId() == uint64(s.stream.ID) || s.warnedEpoch == status.GetEpoch()+1 {
 		return
 	}
 	s.warnedEpoch = status.GetEpoch() + 1
 	s.log.Warn("the node reports itself as the writer of its group, but was not elected. It is told not to write",
-		"group", status.GetName(), "claimed_epoch", b.group.Epoch, "epoch", status.GetEpoch(), "writer_node_id", status.GetWriter().GetId())
+		"group", status.GetName(), "claimed_epoch", b.Group.Epoch, "epoch", status.GetEpoch(), "writer_node_id", status.GetWriter().GetId())
 }
 
 // pushGroupStatus returns an unsolicited response with the new group status, or nil if the group is
 // unchanged. It also repeats a decision that has run out of time.
 func (s *Session) pushGroupStatus(ctx context.Context) (*metasrvpb.HeartbeatResponse, error) {
-	if !s.stream.groupChanged() && (!s.interrupted || s.hasNewer()) {
+	if !s.stream.GroupChanged() && (!s.interrupted || s.hasNewer()) {
 		return nil, nil
 	}
 	status, err := s.groupResponse(ctx, s.lastBeat, false)

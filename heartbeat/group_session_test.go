@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat/internal/nodes"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -197,17 +198,17 @@ func TestWriterAsksForTheInSyncSet(t *testing.T) {
 // response about its group until a later command in the log was executed.
 func TestInSyncSetOfUnknownOutcome(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, nodes := clusterWithWriter(t)
+		c, members := clusterWithWriter(t)
 		late := state.Proposal{}
 		c.propose = func(p state.Proposal) error {
 			late = p
 			return metasrv.ErrOutcomeUnknown
 		}
-		if status := nodes[0].beat(1, 4, true, 2); status != nil {
+		if status := members[0].beat(1, 4, true, 2); status != nil {
 			t.Fatalf("told %v", status)
 		}
 		// The writer wants no change any more. That is proposed, too.
-		if status := nodes[0].beat(1, 4, true); status != nil {
+		if status := members[0].beat(1, 4, true); status != nil {
 			t.Fatalf("told %v", status)
 		}
 		// A second stream of the process gets no response either, and no changes are pushed.
@@ -215,7 +216,7 @@ func TestInSyncSetOfUnknownOutcome(t *testing.T) {
 		if status := again.beat(1, 4, true); status != nil {
 			t.Fatalf("told %v", status)
 		}
-		c.tracker.nodes.update(1, (*nodeState).markGroupChanged)
+		c.tracker.nodes.Update(1, (*nodes.State).MarkGroupChanged)
 		if resp, err := again.s.Push(t.Context()); resp != nil || err != nil {
 			t.Fatalf("pushed %v, %v", resp, err)
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat/internal/nodes"
 	"github.com/metasrv/metasrv/internal/nodehealth"
 	"github.com/metasrv/metasrv/internal/statehash"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -15,16 +16,16 @@ import (
 func (t *Tracker) Suspects() *nodehealth.Registry { return t.suspects }
 
 // recordHealth stores a health report. It ignores nodes without region leases.
-func (s *Session) recordHealth(b heartbeatSummary, report *metasrvpb.HealthReport) {
-	if report == nil || b.duplicate || !s.usesRegionLeases() {
+func (s *Session) recordHealth(b nodes.HeartbeatSummary, report *metasrvpb.HealthReport) {
+	if report == nil || b.Duplicate || !s.usesRegionLeases() {
 		return
 	}
-	ns := s.stream.node
-	ns.mu.Lock()
-	writeLoad, diskFull := ns.load.rates.WCUs, ns.load.stat.GetDiskFull()
-	ns.mu.Unlock()
+	ns := s.stream.Node
+	ns.Lock()
+	writeLoad, diskFull := ns.Reports.Load.Rates.WCUs, ns.Reports.Load.Stat.GetDiskFull()
+	ns.Unlock()
 	s.cfg.Tracker.suspects.RecordNode(s.NodeID(), nodehealth.Node{
-		Addr: s.peer.GetAddr(), Incarnation: s.stream.incarnation, Stopping: b.stopping, WriteLoad: writeLoad, Report: report, ReportedAt: b.arrived,
+		Addr: s.peer.GetAddr(), Incarnation: s.stream.Incarnation, Stopping: b.Stopping, WriteLoad: writeLoad, Report: report, ReportedAt: b.Arrived,
 		DiskFull: diskFull, Drained: s.record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_DRAINED,
 		SharedStore: metasrv.StoreID(s.record.GetInfo().GetSharedStoreId()),
 	})
@@ -37,10 +38,10 @@ func (s *Session) isBeingReplaced(c *metasrvpb.InSyncChange) bool {
 	if !s.cfg.Tracker.suspects.Verdict().Of(leader).Suspect {
 		return false
 	}
-	ns := s.stream.node
-	ns.mu.Lock()
-	defer ns.mu.Unlock()
-	_, withheld := ns.withheld[leader.Region]
+	ns := s.stream.Node
+	ns.Lock()
+	defer ns.Unlock()
+	_, withheld := ns.Leases.WithheldUntil(leader.Region)
 	return withheld
 }
 
@@ -52,7 +53,7 @@ func (t *Tracker) Hashes() *statehash.Registry { return &t.hashes }
 
 // LacksHashes reports whether the heartbeats of a node show that it doesn't know StartHash.
 func (t *Tracker) LacksHashes(node metasrv.NodeID) (lacks bool) {
-	t.nodes.update(node, func(ns *nodeState) { lacks = ns.lacksHashes })
+	t.nodes.Update(node, func(ns *nodes.State) { lacks = ns.LacksHashes })
 	return lacks
 }
 
@@ -69,25 +70,25 @@ func (t *Tracker) StartHash(ctx context.Context, node metasrv.NodeID, region met
 }
 
 // recordHashes stores a hash report. It ignores replicas that the node doesn't list.
-func (s *Session) recordHashes(b heartbeatSummary, report *metasrvpb.HashReport) {
-	if b.duplicate {
+func (s *Session) recordHashes(b nodes.HeartbeatSummary, report *metasrvpb.HashReport) {
+	if b.Duplicate {
 		return
 	}
 	for _, started := range report.GetStarted() {
 		s.cfg.Tracker.hashStarts.Finish(s.NodeID(), started)
 	}
-	ns, finished, hashes := s.stream.node, report.GetFinished(), map[metasrv.RegionID]statehash.Hash{}
-	ns.mu.Lock()
-	ns.lacksHashes = report == nil
+	ns, finished, hashes := s.stream.Node, report.GetFinished(), map[metasrv.RegionID]statehash.Hash{}
+	ns.Lock()
+	ns.LacksHashes = report == nil
 	for _, h := range finished[:min(len(finished), maxHashes)] {
 		region, hash := metasrv.RegionID(h.RegionId), statehash.Hash{Replica: metasrv.ReplicaID(h.ReplicaId), Seq: h.LogSequence, Sum: h.Sum}
 		if h.Error != "" {
 			hash.Failure = new(nodehealth.Printable(h.Error))
 		}
-		if _, listed := ns.reports.search(region, hash.Replica); listed && hash.Seq != 0 {
+		if _, listed := ns.Reports.Replicas.Search(region, hash.Replica); listed && hash.Seq != 0 {
 			hashes[region] = hash
 		}
 	}
-	ns.mu.Unlock()
-	s.cfg.Tracker.hashes.Record(hashes, b.arrived)
+	ns.Unlock()
+	s.cfg.Tracker.hashes.Record(hashes, b.Arrived)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat/internal/registry"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -20,7 +21,7 @@ const maxInSyncChanges = 1000
 // leader_epoch and conf_version, so it applies at most once. It also fails if the node's
 // incarnation has changed.
 func (s *Session) proposeInSyncChanges(ctx context.Context, changes []*metasrvpb.InSyncChange) ([]*metasrvpb.InSyncResult, error) {
-	if changes = slices.DeleteFunc(slices.Clone(changes), s.stream.node.mayBeRolledBack); len(changes) == 0 || !s.usesRegionLeases() {
+	if changes = slices.DeleteFunc(slices.Clone(changes), s.stream.MayBeRolledBack); len(changes) == 0 || !s.usesRegionLeases() {
 		return nil, nil
 	}
 	changes = slices.DeleteFunc(changes, s.isBeingReplaced)
@@ -31,8 +32,8 @@ func (s *Session) proposeInSyncChanges(ctx context.Context, changes []*metasrvpb
 	defer cancel()
 	cmd, stopping := &storagepb.ChangeRegions{}, s.cfg.Tracker.StoppingNodes(time.Now())
 	for _, c := range changes[:min(len(changes), maxInSyncChanges)] {
-		set := &storagepb.SetInSync{ReplicaIds: s.cfg.Tracker.withoutStoppingFollowers(c, stopping), Incarnation: uint64(s.stream.incarnation)}
-		if f := c.GetFork(); f != nil && s.cfg.Viewer.View().ClusterVersion() >= watermarksMinVersion {
+		set := &storagepb.SetInSync{ReplicaIds: s.cfg.Tracker.withoutStoppingFollowers(c, stopping), Incarnation: uint64(s.stream.Incarnation)}
+		if f := c.GetFork(); f != nil && s.cfg.Viewer.View().ClusterVersion() >= registry.WatermarksMinVersion {
 			set.Fork = &metasrvpb.Fork{LeaderEpoch: f.LeaderEpoch, LogEpoch: f.LogEpoch, LogSequence: f.LogSequence} // without unknown fields
 		}
 		cmd.Changes = append(cmd.Changes, &storagepb.RegionChange{

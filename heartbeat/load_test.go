@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv/heartbeat/internal/reports"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/memory"
@@ -58,7 +59,7 @@ func TestUnitsAreTakenOnce(t *testing.T) {
 	report(4*time.Second, false)
 	want("after an idle second", 3*time.Second, 0, 0, 0, 0, 0)
 	for second := range time.Duration(100) {
-		report((5+second)*time.Second, false, maxUnitsPerSecond)
+		report((5+second)*time.Second, false, reports.MaxUnitsPerSecond)
 	}
 	if u := unitsAt(tracker.TakeRegionUnits(nil, 1, start), 0); u.RCUs != 1<<32-1 {
 		t.Errorf("the count wraps: %d", u.RCUs)

@@ -325,3 +325,16 @@ func regionStats(n int) []*metasrvpb.RegionStat {
 	}
 	return stats
 }
+
+func registerCommand(t testing.TB, n *memory.Node, cmd *storagepb.RegisterNode) (*storagepb.NodeRecord, error) {
+	t.Helper()
+	out, err := n.Propose(t.Context(), state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE, Payload: cmd})
+	if err != nil {
+		return nil, err
+	}
+	result := &storagepb.RegisterNodeResult{}
+	if err := state.Decode(out.Payload, result); err != nil {
+		t.Fatal(err)
+	}
+	return result.Node, nil
+}

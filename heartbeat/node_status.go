@@ -1,32 +1,16 @@
 package heartbeat
 
 import (
-	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat/internal/liveness"
+	"github.com/metasrv/metasrv/heartbeat/internal/reports"
 	"github.com/metasrv/metasrv/internal/nodehealth"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
-
-// statusReader combines the stored records of nodes and groups with their in-memory state.
-type statusReader struct {
-	cfg      *termConfig
-	pauses   *pauseDetector
-	nodes    *nodeTable
-	records  *recordCache
-	liveness *failureDetector
-	leases   *leaseManager
-	failures *failureLog
-	suspects *nodehealth.Registry
-}
-
-// Rates holds the read, write and compute capacity units per second, over the last report interval.
-type Rates struct {
-	RCUs, WCUs, CCUs float64
-}
 
 // NodeStatus combines a node's registration with its liveness and latest stats.
 type NodeStatus struct {
@@ -56,7 +40,7 @@ type NodeStatus struct {
 	// Period is the time that the counters of the last report cover, or 0 if it is unknown.
 	Period time.Duration
 	// loadTime is the end of that period.
-	loadTime loadTime
+	loadTime reports.LoadTime
 	// Replicas is the number of replicas that the node reports.
 	Replicas  int
 	Anomalies Anomalies
@@ -86,70 +70,64 @@ type NodeStatus struct {
 	ClockOffset time.Duration
 }
 
-// Nodes implements [Tracker.Nodes].
-func (r *statusReader) Nodes(v state.View, now time.Time) ([]NodeStatus, error) {
-	records, err := r.records.all(v)
+// Nodes returns the status of all nodes registered in v, sorted by id.
+func (t *Tracker) Nodes(v state.View, now time.Time) ([]NodeStatus, error) {
+	records, err := t.records.All(v)
 	if err != nil {
 		return nil, err
 	}
 	statuses := make([]NodeStatus, len(records))
 	for i, record := range records {
-		r.fillStatus(&statuses[i], record, now)
+		t.fillStatus(&statuses[i], record, now)
 	}
 	return statuses, nil
 }
 
-// Node implements [Tracker.Node].
-func (r *statusReader) Node(v state.View, id metasrv.NodeID, now time.Time) (NodeStatus, error) {
-	record, err := r.records.get(v, id)
+// Node returns the status of the node with the given id, or ErrNodeNotFound.
+func (t *Tracker) Node(v state.View, id metasrv.NodeID, now time.Time) (NodeStatus, error) {
+	record, err := t.records.Get(v, id)
 	if err != nil {
 		return NodeStatus{}, err
 	}
 	var status NodeStatus
-	r.fillStatus(&status, record, now)
+	t.fillStatus(&status, record, now)
 	return status, nil
 }
 
-func (r *statusReader) fillStatus(s *NodeStatus, record *storagepb.NodeRecord, now time.Time) {
+func (t *Tracker) fillStatus(s *NodeStatus, record *storagepb.NodeRecord, now time.Time) {
 	s.ID = metasrv.NodeID(record.GetPeer().GetId())
 	s.Record = record
 	s.Role = RoleOf(record)
-	ns := r.nodes.get(s.ID)
+	ns := t.nodes.Get(s.ID)
 	if ns == nil {
-		s.State = r.liveness.stateOf(false, r.pauses.elapsed(r.cfg.started, now)-extraLivenessTimeout(record))
+		s.State = t.liveness.State(&liveness.Arrivals{}, record, now)
 		return
 	}
-	ns.mu.Lock()
-	defer ns.mu.Unlock()
-	if !ns.arrivals.received {
-		s.State = r.liveness.stateOf(false, r.pauses.elapsed(r.cfg.started, now)-extraLivenessTimeout(record))
+	ns.Lock()
+	defer ns.Unlock()
+	s.State = t.liveness.State(&ns.Arrivals, record, now)
+	if !ns.Arrivals.Received {
 		return
 	}
-	s.Heard, s.Reported, s.Connected = true, ns.arrivals.reported, ns.stream != nil
-	s.Age = max(0, now.Sub(ns.arrivals.lastBeat))
-	s.Unreported = max(s.Age, now.Sub(ns.arrivals.lastValidBeat))
-	s.State = r.liveness.stateOf(true, r.pauses.elapsed(ns.arrivals.lastValidBeat, now)-extraLivenessTimeout(record))
-	if s.State == metasrvpb.NodeState_NODE_STATE_LIVE && r.liveness.isSuspect(ns, now) {
-		s.State = metasrvpb.NodeState_NODE_STATE_SUSPECT
+	s.Heard, s.Reported, s.Connected = true, ns.Arrivals.Reported, ns.IsConnected()
+	s.Age = max(0, now.Sub(ns.Arrivals.LastBeat))
+	s.Unreported = max(s.Age, now.Sub(ns.Arrivals.LastValidBeat))
+	s.Stat = ns.Reports.Load.Stat
+	s.Rates = ns.Reports.Load.Rates
+	s.ReadLoad = ns.Reports.Load.ReadLoad
+	s.Period, s.loadTime = ns.Reports.Load.Period, ns.Reports.Load.Now()
+	s.Replicas = len(ns.Reports.Replicas)
+	s.Anomalies = ns.Reports.Anomalies
+	s.ClockOffset = ns.Reports.ClockOffset()
+	s.Group = ns.Group.GroupReport
+	s.Unable = ns.Failures.BackoffReason(now)
+	s.Implausible = ns.Reports.PersistentFault(now)
+	s.Retry = ns.Failures.MayRetryCreation(now) && ns.StoppingSince.IsZero() && !s.Stat.GetDiskFull()
+	if s.StoppingSince = ns.StoppingSince; s.Age < t.cfg.Get().DownAfter {
+		s.ProtocolError, s.SchemaFailure = ns.ProtocolError, ns.Comparison.SchemaFailure
 	}
-	s.Stat = ns.load.stat
-	s.Rates = ns.load.rates
-	s.ReadLoad = ns.load.readLoad
-	s.Period, s.loadTime = ns.load.period, ns.load.now()
-	s.Replicas = len(ns.reports)
-	s.Anomalies = ns.anomalies
-	s.ClockOffset = ns.clock.estimate()
-	s.Group = ns.group.GroupReport
-	s.Unable = ns.failures.backoff.reasonAt(now)
-	s.Implausible = ns.load.filter.persistentFault(now)
-	s.Retry = now.Sub(ns.failures.backoff.creationFailedAt) >= creationCooldown && ns.stoppingSince.IsZero() && !s.Stat.GetDiskFull()
-	if s.StoppingSince = ns.stoppingSince; s.Age < r.cfg.get().DownAfter {
-		s.ProtocolError, s.SchemaFailure = ns.protocolError, ns.schemaFailure
-	}
-	if now.Sub(ns.failures.unreachableAt) < unreachableTTL {
-		s.Unreached = ns.failures.unreachableAt
-	}
-	s.addVerdict(r.suspects.Verdict())
+	s.Unreached = ns.Failures.Unreached(now)
+	s.addVerdict(t.suspects.Verdict())
 }
 
 // addVerdict makes the scheduler avoid a suspect, and prefer other nodes during its probation.
@@ -162,26 +140,52 @@ func (s *NodeStatus) addVerdict(v nodehealth.Verdict) {
 	}
 }
 
-// greptimeExtraLivenessTimeout extends the liveness timeouts for nodes of the GreptimeDB protocol.
-// They send a heartbeat every 5 s and must stay live for 15 s.
-const greptimeExtraLivenessTimeout = 12 * time.Second
-
-func extraLivenessTimeout(record *storagepb.NodeRecord) time.Duration {
-	if record.GetLegacy() {
-		return greptimeExtraLivenessTimeout
-	}
-	return 0
+// RecentLoad returns the load of one of the node's replicas, up to the node's last report.
+func (s *NodeStatus) RecentLoad(r *RegionReport) RecentLoad {
+	return reports.RecentLoadAt(r, s.loadTime)
 }
 
-// FullNodes returns the nodes whose latest report has NodeStat.disk_full, in ascending order.
-func (t *Tracker) FullNodes() (full []metasrv.NodeID) {
-	for id, ns := range t.reports.nodes.all {
-		ns.mu.Lock()
-		if ns.load.stat.GetDiskFull() {
-			full = append(full, id)
+// FailedNodes returns the datanodes that have been silent for longer than a lease, and whose leases
+// have all expired. This includes leases from previous metasrv leaders. next is the earliest time
+// at which another node could fail, or zero.
+//
+// It considers the datanodes that have replicas or have sent a heartbeat in this term, even if they
+// don't use leases.
+func (t *Tracker) FailedNodes(now time.Time) (failed []metasrv.NodeID, next time.Time) {
+	since := t.pauses.LastResume()
+	for id, ns := range t.nodes.All {
+		ns.Lock()
+		at, frontend := t.nodes.FailureDeadline(ns, since), ns.Frontend
+		ns.Unlock()
+		switch {
+		case frontend:
+		case !now.Before(at):
+			failed = append(failed, id)
+		case next.IsZero() || at.Before(next):
+			next = at
 		}
-		ns.mu.Unlock()
 	}
-	slices.Sort(full)
-	return full
+	return failed, next
+}
+
+// HasFailed reports whether the given node has been silent for longer than a lease, and all its
+// leases have expired.
+func (t *Tracker) HasFailed(node metasrv.NodeID, now time.Time) bool {
+	ns := t.nodes.Get(node)
+	if ns == nil {
+		return !now.Before(t.nodes.FailureDeadline(t.nodes.NewNode(), t.pauses.LastResume()))
+	}
+	ns.Lock()
+	defer ns.Unlock()
+	return !now.Before(t.nodes.FailureDeadline(ns, t.pauses.LastResume()))
+}
+
+// Silence returns the time since the node's last valid report, or since the start of the term if it
+// has sent no heartbeat. Pauses of this process don't count. s must have been obtained with the
+// same value of now.
+func (t *Tracker) Silence(s NodeStatus, now time.Time) time.Duration {
+	if !s.Heard {
+		return t.pauses.Elapsed(t.cfg.Started, now)
+	}
+	return t.pauses.Elapsed(now.Add(-s.Unreported), now)
 }

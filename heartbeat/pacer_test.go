@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat/internal/reconcile"
+	"github.com/metasrv/metasrv/heartbeat/internal/timing"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
@@ -37,10 +39,12 @@ func (p *pacedTracker) run(d time.Duration, heartbeats int, delay time.Duration)
 	for range d / TickInterval {
 		time.Sleep(TickInterval)
 		for range heartbeats {
-			p.pacer.delays.finished.add(delay)
+			pending := p.pacer.Delays.Begin()
+			pending.Value = time.Now().Add(-delay)
+			p.pacer.Delays.End(pending)
 		}
 		if p.TickWithReadDelay(p.readDelay); p.commits {
-			cfg := p.cfg.configured()
+			cfg := p.cfg.Configured()
 			cfg.ExtendedLease = p.Pace().WantedLease
 			p.SetLeases(cfg)
 		}
@@ -71,7 +75,7 @@ func TestPaceFollowsTheDelay(t *testing.T) {
 		p.run(time.Minute, 30, time.Minute)
 		p.want(t, 8, 24)
 		for _, step := range [][2]int{{4, 24}, {2, 20}, {1, 10}, {1, 3}} {
-			p.run(minSettleTime, 30, time.Millisecond)
+			p.run(timing.MinSettleTime, 30, time.Millisecond)
 			p.want(t, step[0], step[1])
 		}
 		if p.Pace().Behind {
@@ -241,14 +245,14 @@ func TestInterruptedComparisonKeepsWaitingTables(t *testing.T) {
 		const tables = 5
 		c, s := clusterWithLease(t)
 		c.rules.agree = func(_ state.View, _ Reporter, _ metasrv.TableID, report []RegionReport) (ComparisonResult, error) {
-			time.Sleep(maxCompareTime)
+			time.Sleep(reconcile.MaxCompareTime)
 			a := leadingAll(report)
 			a.Waits = true
 			return a, nil
 		}
 		mustBeat(t, s, leaseBeat(2, regionStats(8*tables)...))
 		for range tables {
-			if d, err := c.tracker.reconciler.decide(s.stream, c.rules, c, c.View(), s.lastBeat, reconcileResult{}); err == nil && d.granted {
+			if d, err := c.tracker.reconciler.Decide(s.stream, c.rules, c, c.View(), s.lastBeat, reconcile.Result{}); err == nil && d.Granted {
 				return
 			}
 		}
@@ -260,17 +264,17 @@ func TestLowPriorityDoesNotStarve(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		slots, began := NewSlots(1), time.Now()
 		var work sync.WaitGroup
-		var turns [lowPriority + 1]int
-		for _, p := range []priority{highPriority, highPriority, highPriority, lowPriority} {
+		var turns [timing.LowPriority + 1]int
+		for _, p := range []timing.Priority{timing.HighPriority, timing.HighPriority, timing.HighPriority, timing.LowPriority} {
 			work.Go(func() {
-				for time.Since(began) < time.Second && slots.acquire(t.Context(), p) == nil {
+				for time.Since(began) < time.Second && timing.AcquireSlot(t.Context(), slots, p) == nil {
 					turns[p]++
 					time.Sleep(time.Millisecond)
 					slots.Release()
 				}
 			})
 		}
-		if work.Wait(); turns[lowPriority] < 10 || turns[lowPriority] > 12 {
+		if work.Wait(); turns[timing.LowPriority] < 10 || turns[timing.LowPriority] > 12 {
 			t.Errorf("the turns by priority are %v", turns)
 		}
 	})

@@ -27,7 +27,7 @@ func TestPauseDoesNotCountAsSilence(t *testing.T) {
 			if err != nil || status.State != want {
 				t.Errorf("the node is %v, want %v: %v", status.State, want, err)
 			}
-			if silent := c.tracker.Silence(status, now) >= c.tracker.cfg.initial.NearFailureTimeout(); silent != failed {
+			if silent := c.tracker.Silence(status, now) >= c.tracker.Config().NearFailureTimeout(); silent != failed {
 				t.Errorf("it is silent for %v", c.tracker.Silence(status, now))
 			}
 		}

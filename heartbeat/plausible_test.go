@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/metasrv/metasrv/heartbeat/internal/nodes"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/memory"
@@ -20,7 +21,7 @@ type reporter struct {
 	t        *testing.T
 	tracker  *Tracker
 	state    *memory.Node
-	stream   *stream
+	stream   *nodes.Stream
 	capacity *metasrvpb.Capacity
 	now      time.Duration
 }
@@ -63,7 +64,7 @@ func (r *reporter) send(beats int, each uint64, changes ...func(*metasrvpb.Heart
 	return status
 }
 
-func (r *reporter) dropped() uint64 { return r.tracker.reports.counters.Implausible.Load() }
+func (r *reporter) dropped() uint64 { return r.tracker.nodes.Counters.Implausible.Load() }
 
 func TestOneWrongCounterIsDropped(t *testing.T) {
 	counters := map[string]func(*metasrvpb.HeartbeatRequest, uint64){

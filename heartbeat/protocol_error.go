@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat/internal/nodes"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -17,10 +18,10 @@ const leaseNotNamed = "it sets lease_free_writes, but never lease_sequence, so a
 
 // protocolError describes a mistake in a heartbeat, or returns "". Earlier releases accept such
 // heartbeats, so the health status names them and the stream goes on.
-func (s *Session) protocolError(req *metasrvpb.HeartbeatRequest, b heartbeatSummary) string {
+func (s *Session) protocolError(req *metasrvpb.HeartbeatRequest, b nodes.HeartbeatSummary) string {
 	isDatanode := s.reportedInfo.GetRole() != metasrvpb.NodeRole_NODE_ROLE_FRONTEND
 	switch info := s.reportedInfo; {
-	case s.stream.legacy && (req.GetFullReport() || b.hasDigest):
+	case s.stream.Legacy && (req.GetFullReport() || b.HasDigest):
 		return "the first request of its stream lacks the field node, so it gets no leases or instructions"
 	case info.GetKeepsLeases() && info.GetStorageUuid() == "":
 		return "it sets keeps_leases without storage_uuid, so it gets no leases, and its regions never fail over"
@@ -28,15 +29,15 @@ func (s *Session) protocolError(req *metasrvpb.HeartbeatRequest, b heartbeatSumm
 		return "it sends in_sync_changes, stopping or lease_free_writes without keeps_leases, so they are ignored"
 	case !s.usesRegionLeases():
 		return ""
-	case b.sequence == 0 || b.duplicate:
-		return fmt.Sprintf("its sequence is %d, but must begin with 1 and rise with each request", b.sequence)
-	case req.GetLeaseSequence() >= b.sequence:
+	case b.Sequence == 0 || b.Duplicate:
+		return fmt.Sprintf("its sequence is %d, but must begin with 1 and rise with each request", b.Sequence)
+	case req.GetLeaseSequence() >= b.Sequence:
 		return "its lease_sequence names no earlier request of the stream"
-	case req.GetLeaseFreeWrites() && req.GetLeaseSequence() == 0 && s.firstLeased > 0 && b.sequence > s.firstLeased+maxRequestsWithoutLease:
+	case req.GetLeaseFreeWrites() && req.GetLeaseSequence() == 0 && s.firstLeased > 0 && b.Sequence > s.firstLeased+maxRequestsWithoutLease:
 		return leaseNotNamed
-	case req.GetFullReport() && !b.digestMatches:
-		return fmt.Sprintf("its digest is %#016x, but its full report has the digest %#016x, so it gets no leases", b.nodeDigest, b.digest)
-	case !req.GetFullReport() && !b.hasDigest && (req.NodeStat != nil || len(req.GetRegionStats()) > 0):
+	case req.GetFullReport() && !b.DigestMatches:
+		return fmt.Sprintf("its digest is %#016x, but its full report has the digest %#016x, so it gets no leases", b.NodeDigest, b.Digest)
+	case !req.GetFullReport() && !b.HasDigest && (req.NodeStat != nil || len(req.GetRegionStats()) > 0):
 		return "its report has neither full_report nor digest, so it gets no leases"
 	}
 	for _, c := range req.GetInSyncChanges() {
@@ -74,14 +75,14 @@ func missingField(stat *metasrvpb.RegionStat) string {
 }
 
 // recordProtocolError keeps the mistake of a heartbeat until the node sends a correct full report.
-func (s *Session) recordProtocolError(req *metasrvpb.HeartbeatRequest, b heartbeatSummary) {
+func (s *Session) recordProtocolError(req *metasrvpb.HeartbeatRequest, b nodes.HeartbeatSummary) {
 	previous, mistake := s.mistake, s.protocolError(req, b)
 	if s.mistake = mistake; mistake != "" {
 		s.cfg.Tracker.warnings.warn(s.log, "node breaks the heartbeat protocol", slog.String("error", mistake))
 	} else if !req.GetFullReport() && previous != leaseNotNamed {
 		return
 	}
-	s.stream.node.mu.Lock()
-	defer s.stream.node.mu.Unlock()
-	s.stream.node.protocolError = mistake
+	s.stream.Node.Lock()
+	defer s.stream.Node.Unlock()
+	s.stream.Node.ProtocolError = mistake
 }

@@ -60,7 +60,11 @@ func TestNumberOfNodesIsBounded(t *testing.T) {
 		c := newCluster(t)
 		mustBeat(t, c.session(t), firstBeat(1, 77))
 		const left = 10
-		c.tracker.registrar.quota.nodes, c.tracker.registrar.quota.countedAt = MaxNodes-left, time.Now().Add(time.Hour)
+		for range MaxNodes - left - 1 { // the quota counts these until it reads the records again
+			if err := c.tracker.registrar.Quota.Admit(c.View(), time.Now(), 0, nil, 0); err != nil {
+				t.Fatal(err)
+			}
+		}
 		if n := c.registerUntilRefused(t, 2, info(1), left); n != left {
 			t.Errorf("%d more nodes are registered, want %d", n, left)
 		}

@@ -21,7 +21,7 @@ func TestRecentLoadOfBatches(t *testing.T) {
 				req.RegionStats = nil
 			}
 			mustObserve(t, tracker, time.Duration(second)*time.Second, s, req)
-			status := NodeStatus{loadTime: tracker.nodes.get(1).load.now()}
+			status := NodeStatus{loadTime: tracker.nodes.Get(1).Reports.Load.Now()}
 			got := status.RecentLoad(&tracker.AppendRegions(nil, 1)[0]).Writes
 			if steady := second >= 60 && second < 610; steady && (got < 9 || got > 12) || (got == 0) != (second > 960) {
 				t.Fatalf("full reports %t: %.2f WCU/s after %d s, want 10, and 0 after 6 idle minutes", full, got, second)

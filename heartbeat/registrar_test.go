@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat/internal/nodes"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/memory"
 )
@@ -18,21 +19,21 @@ func TestNodeThatConnectsWhileItIsForgottenIsKnown(t *testing.T) {
 	unregistered := memory.New(NewApplier()).View()
 	for id := metasrv.NodeID(1); id <= 500; id++ {
 		silent := []*storagepb.SilentNode{{NodeId: uint64(id)}}
-		tracker.nodes.getOrAdd(id)
-		tracker.nodes.blocked.Store(id, true)
-		refused, connected := make(chan struct{}), make(chan *stream)
+		tracker.nodes.GetOrAdd(id)
+		tracker.nodes.Block(id)
+		refused, connected := make(chan struct{}), make(chan *nodes.Stream)
 		go func() {
-			s, err := tracker.nodes.connect(id, 1, false)
+			s, err := tracker.nodes.Connect(id, 1, false)
 			close(refused)
 			for err != nil {
-				s, err = tracker.nodes.connect(id, 1, false)
+				s, err = tracker.nodes.Connect(id, 1, false)
 			}
 			connected <- s
 		}()
 		<-refused
 		tracker.Forget(unregistered, silent)
 		tracker.UnblockNodes(silent)
-		if s := <-connected; tracker.nodes.get(id) != s.node {
+		if s := <-connected; tracker.nodes.Get(id) != s.Node {
 			t.Fatalf("node %d is connected, and the tracker does not know it", id)
 		}
 	}

@@ -8,6 +8,10 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat/internal/nodes"
+	"github.com/metasrv/metasrv/heartbeat/internal/reconcile"
+	"github.com/metasrv/metasrv/heartbeat/internal/registry"
+	"github.com/metasrv/metasrv/heartbeat/internal/timing"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -15,12 +19,12 @@ import (
 
 // respond returns the response to a heartbeat, without its header. It has the results of the
 // requested in-sync changes, the pending instructions, and a lease.
-func (s *Session) respond(ctx context.Context, b heartbeatSummary, req *metasrvpb.HeartbeatRequest) (resp *metasrvpb.HeartbeatResponse, err error) {
+func (s *Session) respond(ctx context.Context, b nodes.HeartbeatSummary, req *metasrvpb.HeartbeatRequest) (resp *metasrvpb.HeartbeatResponse, err error) {
 	resp = s.newResponse(b)
-	resp.Describe = s.stream.describeRequests()
-	resp.SampleKeys = s.cfg.Tracker.keySamples.takeRequests(s.stream)
+	resp.Describe = s.stream.DescribeRequests()
+	resp.SampleKeys = s.cfg.Tracker.keySamples.TakeRequests(s.stream)
 	resp.StartHashes = s.cfg.Tracker.hashStarts.Take(s.NodeID())
-	resp.StoreTasks = s.cfg.Tracker.storeTasks.take(s.stream)
+	resp.StoreTasks = s.cfg.Tracker.storeTasks.Take(s.stream)
 	if req.GetHealth() != nil {
 		resp.HealthAdvice = s.cfg.Tracker.suspects.Advice(s.NodeID())
 	}
@@ -31,7 +35,7 @@ func (s *Session) respond(ctx context.Context, b heartbeatSummary, req *metasrvp
 	if resp.Group, err = s.groupResponse(ctx, b, true); err != nil {
 		return nil, err
 	}
-	if !b.hasAllReplicas && !b.digestOnly || !s.hasManagedReplicas() || !s.usesRegionLeases() && !s.stream.needsReconcile() {
+	if !b.HasAllReplicas && !b.DigestOnly || !s.hasManagedReplicas() || !s.usesRegionLeases() && !s.stream.NeedsReconcile() {
 		return resp, nil
 	}
 	d, ok, err := s.reconcile(ctx, b)
@@ -40,8 +44,8 @@ func (s *Session) respond(ctx context.Context, b heartbeatSummary, req *metasrvp
 	}
 	if ok {
 		s.addLeaseToResponse(resp, d)
-		resp.Payload = d.instructions
-	} else if b.digestOnly {
+		resp.Payload = d.Instructions
+	} else if b.DigestOnly {
 		resp.FullReportWanted = false // the digest may still match, and lists would add to the delay
 	}
 	return resp, nil
@@ -68,7 +72,7 @@ func (s *Session) respond(ctx context.Context, b heartbeatSummary, req *metasrvp
 //   - A confirmation carries the raft term and the node's incarnation, so a deposed metasrv leader
 //     can't confirm anything. Both are checked when the command is applied, so a confirmation may
 //     wait in the dropQueue for any time.
-func (s *Session) reconcile(ctx context.Context, b heartbeatSummary) (d reconcileResult, ok bool, err error) {
+func (s *Session) reconcile(ctx context.Context, b nodes.HeartbeatSummary) (d reconcile.Result, ok bool, err error) {
 	// Give up after one heartbeat interval, because the node would otherwise suspect that its
 	// stream is broken.
 	ctx, cancel := context.WithTimeoutCause(ctx, s.interval, errDecisionTimeout)
@@ -76,17 +80,17 @@ func (s *Session) reconcile(ctx context.Context, b heartbeatSummary) (d reconcil
 	d, err = s.decideAfterBarrier(ctx, b)
 	s.setInterrupted(err != nil && ctx.Err() != nil)
 	if err == nil {
-		err = s.confirmDropped(ctx, d.droppedReplicas)
+		err = s.confirmDropped(ctx, d.DroppedReplicas)
 		ok = true
 	}
 	switch {
 	case err == nil:
 		return d, true, nil
 	case ctx.Err() != nil && !errors.Is(context.Cause(ctx), errDecisionTimeout), isFatalToStream(err):
-		return reconcileResult{}, false, err
+		return reconcile.Result{}, false, err
 	}
 	// Only log the error, because Push or the next heartbeat continues the comparison.
-	s.warn("the comparison of a node's replicas is delayed", err, slog.Bool("granted", d.granted))
+	s.warn("the comparison of a node's replicas is delayed", err, slog.Bool("granted", d.Granted))
 	return d, ok, nil
 }
 
@@ -103,29 +107,29 @@ func isFatalToStream(err error) bool {
 }
 
 // decideAfterBarrier waits for a read barrier, and then computes the node's lease and instructions.
-func (s *Session) decideAfterBarrier(ctx context.Context, b heartbeatSummary) (reconcileResult, error) {
-	lease := s.cfg.Tracker.cfg.lease()
+func (s *Session) decideAfterBarrier(ctx context.Context, b nodes.HeartbeatSummary) (reconcile.Result, error) {
+	lease := s.cfg.Tracker.cfg.Lease()
 	view, err := s.cfg.Barrier.Barrier(ctx)
 	if err != nil {
-		return reconcileResult{}, err
+		return reconcile.Result{}, err
 	}
 	if err := s.cfg.Dispatcher.catchUp(ctx, view); err != nil {
-		return reconcileResult{}, err
+		return reconcile.Result{}, err
 	}
-	d := reconcileResult{lease: lease, droppedReplicas: s.unconfirmedDrops}
+	d := reconcile.Result{Lease: lease, DroppedReplicas: s.unconfirmedDrops}
 	s.unconfirmedDrops = nil
 	for {
-		if err := s.cfg.Turns.acquire(ctx, s.priority()); err != nil {
-			s.unconfirmedDrops = d.droppedReplicas
-			return reconcileResult{}, err
+		if err := timing.AcquireSlot(ctx, s.cfg.Turns, s.priority()); err != nil {
+			s.unconfirmedDrops = d.DroppedReplicas
+			return reconcile.Result{}, err
 		}
-		s.compared = s.compared || !b.digestOnly
-		d, err = s.cfg.Tracker.reconciler.decide(s.stream, s.cfg.Dispatcher.drops.rulesFor(s.stream, view), s.cfg.Viewer, view, b, d)
-		if rules, ok := s.cfg.Dispatcher.drops.rules.(EvidenceRules); ok && err == nil && !d.unfinished {
-			err = s.cfg.Tracker.releaseDrops(s.stream.node, rules, s.cfg.Viewer, &d)
+		s.compared = s.compared || !b.DigestOnly
+		d, err = s.cfg.Tracker.reconciler.Decide(s.stream, s.cfg.Dispatcher.drops.rulesFor(s.stream, view), s.cfg.Viewer, view, b, d)
+		if rules, ok := s.cfg.Dispatcher.drops.rules.(EvidenceRules); ok && err == nil && !d.Unfinished {
+			err = s.cfg.Tracker.nodes.ReleaseDrops(s.stream.Node, rules, s.cfg.Viewer, &d)
 		}
 		s.cfg.Turns.Release()
-		if err != nil || !d.unfinished {
+		if err != nil || !d.Unfinished {
 			return d, err
 		}
 	}
@@ -136,11 +140,11 @@ const maxUrgentReplicas = 64
 
 // priority returns the priority of the next comparison. A large node that has just started has no
 // lease to lose. So renewals and comparisons in progress go first.
-func (s *Session) priority() priority {
-	if s.started && !s.compared && s.cfg.Tracker.reports.replicaCount(s.NodeID()) > maxUrgentReplicas {
-		return lowPriority
+func (s *Session) priority() timing.Priority {
+	if s.started && !s.compared && s.cfg.Tracker.replicaCount(s.NodeID()) > maxUrgentReplicas {
+		return timing.LowPriority
 	}
-	return highPriority
+	return timing.HighPriority
 }
 
 // confirmDropped proposes a CONFIRM_DROPPED command for the replicas that the node has deleted.
@@ -152,7 +156,7 @@ func (s *Session) confirmDropped(ctx context.Context, gone []*storagepb.DroppedR
 	_, err := s.cfg.Proposer.Propose(ctx, state.Proposal{
 		Kind: storagepb.CommandKind_COMMAND_KIND_CONFIRM_DROPPED,
 		Payload: &storagepb.ConfirmDropped{
-			NodeId: uint64(s.stream.id), Incarnation: uint64(s.stream.incarnation), Replicas: gone,
+			NodeId: uint64(s.stream.ID), Incarnation: uint64(s.stream.Incarnation), Replicas: gone,
 		},
 		PlannedTerm: s.cfg.Tracker.term,
 	})
@@ -160,68 +164,79 @@ func (s *Session) confirmDropped(ctx context.Context, gone []*storagepb.DroppedR
 }
 
 // newResponse returns the response to a heartbeat, without a lease or instructions.
-func (s *Session) newResponse(b heartbeatSummary) *metasrvpb.HeartbeatResponse {
+func (s *Session) newResponse(b nodes.HeartbeatSummary) *metasrvpb.HeartbeatResponse {
 	resp := &metasrvpb.HeartbeatResponse{
-		Sequence:            b.sequence,
+		Sequence:            b.Sequence,
 		Incarnation:         s.record.Incarnation,
 		HeartbeatIntervalMs: uint64(s.interval.Milliseconds()),
 		CopyBytesPerSecond:  s.cfg.Tracker.CopyLimit(s.NodeID()),
-		HandingOver:         b.stopping && s.cfg.Tracker.stops.mustWait(s.NodeID()),
+		HandingOver:         b.Stopping && s.cfg.Tracker.stops.mustWait(s.NodeID()),
 		ProtocolError:       s.mistake,
 	}
-	if b.hasDigest {
-		resp.Digest = &b.digest
-		resp.FullReportWanted = !b.digestMatches
+	if b.HasDigest {
+		resp.Digest = &b.Digest
+		resp.FullReportWanted = !b.DigestMatches
 	}
 	return resp
 }
 
-func (s *Session) addLeaseToResponse(resp *metasrvpb.HeartbeatResponse, d reconcileResult) {
-	if !d.granted {
+func (s *Session) addLeaseToResponse(resp *metasrvpb.HeartbeatResponse, d reconcile.Result) {
+	if !d.Granted {
 		return
 	}
-	if d.digestOnly {
-		resp.Digest, resp.FullReportWanted = &s.lastBeat.nodeDigest, d.wantsFullReport
+	if d.DigestOnly {
+		resp.Digest, resp.FullReportWanted = &s.lastBeat.NodeDigest, d.WantsFullReport
 	}
-	resp.LeaseMs = uint64(d.lease / time.Millisecond)
+	resp.LeaseMs = uint64(d.Lease / time.Millisecond)
 	s.firstLeased = cmp.Or(s.firstLeased, resp.GetSequence())
-	resp.Ungranted = d.ungranted
+	resp.Ungranted = d.Ungranted
 }
 
 // hasManagedReplicas reports whether the node's replicas are reconciled with the replicated state.
 // This holds for connected datanodes, except GreptimeDB-protocol nodes.
 func (s *Session) hasManagedReplicas() bool {
-	return s.stream != nil && !s.stream.legacy && RoleOf(s.record) == metasrvpb.NodeRole_NODE_ROLE_DATANODE
+	return s.stream != nil && !s.stream.Legacy && RoleOf(s.record) == metasrvpb.NodeRole_NODE_ROLE_DATANODE
 }
 
 func (s *Session) usesRegionLeases() bool {
-	return s.hasManagedReplicas() && usesRegionLeases(s.record)
+	return s.hasManagedReplicas() && registry.UsesRegionLeases(s.record)
 }
 
-func (s *Session) leaseKind() leaseKind {
+func (s *Session) leaseKind() nodes.LeaseKind {
 	switch {
 	case s.usesRegionLeases():
-		return regionLeases
-	case s.hasManagedReplicas() && canBeGroupWriter(s.record):
-		return groupLease
+		return nodes.RegionLeases
+	case s.hasManagedReplicas() && registry.CanBeGroupWriter(s.record):
+		return nodes.GroupLease
 	}
-	return noLease
+	return nodes.NoLease
 }
 
-// usesRegionLeases reports whether the node uses per-region leases. Group members don't, because a
-// group's writer holds one lease for the whole node.
-func usesRegionLeases(record *storagepb.NodeRecord) bool {
-	return usesLeases(record) && record.GetInfo().GetGroup() == ""
+const (
+	// leaseFreeVersion is the cluster version from which all members allow for lease-free writes.
+	leaseFreeVersion = 4
+	// maxLeasePolicies is the number of tables that one heartbeat may ask about.
+	maxLeasePolicies = 1024
+)
+
+// LeasePolicyRules is an optional interface of Rules. Without it, all writes need a lease.
+type LeasePolicyRules interface {
+	// RequiresLease reports whether the writes to a table need a lease, and whether v has the
+	// table. The result never changes for a table.
+	RequiresLease(v state.View, table metasrv.TableID) (required, exists bool)
 }
 
-// canBeGroupWriter reports whether the node is eligible to be its group's writer.
-func canBeGroupWriter(record *storagepb.NodeRecord) bool {
-	return usesLeases(record) && record.GetInfo().GetGroup() != "" && !record.GetLegacy()
-}
-
-// usesLeases reports whether the node honors leases and reports a storage UUID. The UUID lets a
-// restarted process skip waiting for its old leases, because only one process at a time can use a
-// storage.
-func usesLeases(record *storagepb.NodeRecord) bool {
-	return record.GetInfo().GetKeepsLeases() && record.GetInfo().GetStorageUuid() != ""
+// leasePolicies returns the policies of the given tables, as far as they are known.
+func (s *Session) leasePolicies(tables []uint64) (policies []*metasrvpb.LeasePolicy) {
+	rules, ok := s.cfg.Dispatcher.rules.(LeasePolicyRules)
+	if !ok || len(tables) == 0 {
+		return nil
+	}
+	view := s.cfg.Viewer.View()
+	for _, id := range tables[:min(len(tables), maxLeasePolicies)] {
+		if required, exists := rules.RequiresLease(view, metasrv.TableID(id)); exists && (required || view.ClusterVersion() >= leaseFreeVersion) {
+			policies = append(policies, &metasrvpb.LeasePolicy{TableId: id, LeaseFree: !required})
+		}
+	}
+	return policies
 }

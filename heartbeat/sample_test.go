@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat/internal/nodes"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -19,7 +20,7 @@ func TestSampledRates(t *testing.T) {
 	report := func(seconds uint64) {
 		t.Helper()
 		at += time.Duration(seconds) * time.Second
-		for s, rcus := range map[*stream]uint64{leader: 30, follower: 10} {
+		for s, rcus := range map[*nodes.Stream]uint64{leader: 30, follower: 10} {
 			req := &metasrvpb.HeartbeatRequest{FullReport: true, NodeStat: &metasrvpb.NodeStat{}, RegionStats: regionStats(3)}
 			for _, r := range req.RegionStats {
 				r.Rcus, r.Wcus = rcus*seconds, 5*seconds

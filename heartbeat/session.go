@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat/internal/nodes"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -44,7 +45,7 @@ type Session struct {
 	// Both are nil until registration.
 	record        *storagepb.NodeRecord
 	encodedRecord []byte
-	stream        *stream
+	stream        *nodes.Stream
 	// addr is the address that this session has claimed in Tracker.addresses, or "".
 	addr string
 	// lostIncarnation is the process's former incarnation, if its registration was
@@ -56,7 +57,7 @@ type Session struct {
 
 	// lastBeat is the latest heartbeat. respondedAt is the time at which the latest response was
 	// ready.
-	lastBeat    heartbeatSummary
+	lastBeat    nodes.HeartbeatSummary
 	respondedAt time.Time
 	// mistake is the protocol error of lastBeat, or "".
 	mistake string
@@ -82,7 +83,7 @@ type Session struct {
 
 // NewSession returns the session of a new stream. The caller must close it.
 func NewSession(cfg SessionConfig) *Session {
-	return &Session{cfg: cfg, log: cfg.Logger, interval: cfg.Tracker.cfg.configured().Interval}
+	return &Session{cfg: cfg, log: cfg.Logger, interval: cfg.Tracker.cfg.Configured().Interval}
 }
 
 // HandleBeat handles a heartbeat. It registers the node if necessary, stores the report, and
@@ -107,36 +108,36 @@ func (s *Session) HandleBeat(ctx context.Context, req *metasrvpb.HeartbeatReques
 	if err := s.register(ctx, arrived, req); err != nil {
 		return nil, err
 	}
-	delays := &s.cfg.Tracker.pacer.delays
-	defer delays.end(delays.begin())
+	delays := &s.cfg.Tracker.pacer.Delays
+	defer delays.End(delays.Begin())
 	b, err := s.recordBeat(ctx, arrived, req)
 	s.unlockTakeover()
 	if err != nil {
 		return nil, err
 	}
-	if b.stopping || s.lastBeat.stopping || s.lastBeat.sequence == 0 {
-		s.cfg.Tracker.stops.record(s.NodeID(), b.stopping)
+	if b.Stopping || s.lastBeat.Stopping || s.lastBeat.Sequence == 0 {
+		s.cfg.Tracker.stops.record(s.NodeID(), b.Stopping)
 	}
 	s.lastBeat = b
 	s.recordProtocolError(req, b)
 	s.recordHealth(b, req.GetHealth())
 	s.recordHashes(b, req.GetHashes())
-	s.cfg.Tracker.storeTasks.finish(s.stream, req.GetStoreTaskResults())
-	if b.droppedStat != "" {
-		s.cfg.Tracker.warnings.warn(s.log, "node reported implausible stats, which were dropped", slog.String("example", b.droppedStat))
+	s.cfg.Tracker.storeTasks.Finish(s.stream, req.GetStoreTaskResults())
+	if b.DroppedStat != "" {
+		s.cfg.Tracker.warnings.warn(s.log, "node reported implausible stats, which were dropped", slog.String("example", b.DroppedStat))
 	}
-	s.cfg.Tracker.keySamples.record(s.stream, req.GetKeySamples())
-	s.stream.recordFailedInstructions(req.GetInstructionReplies())
+	s.cfg.Tracker.keySamples.Record(s.stream, req.GetKeySamples())
+	s.stream.RecordFailedInstructions(req.GetInstructionReplies())
 	s.logFailedInstructions(req.GetInstructionReplies())
 	if reports := req.GetWrongAddresses(); len(reports) > 0 {
-		s.cfg.Tracker.addresses.recordWrongAddresses(s.cfg.Viewer.View(), arrived, s.NodeID(), reports)
+		s.cfg.Tracker.addresses.RecordWrongAddresses(s.cfg.Viewer.View(), arrived, s.NodeID(), reports)
 	}
 	if s.isSuperseded(arrived, req) {
-		s.cfg.Tracker.reports.counters.Superseded.Add(1)
+		s.cfg.Tracker.nodes.Counters.Superseded.Add(1)
 		return nil, nil
 	}
 	// Read the interval before the lease is decided, so that the lease is long enough for it.
-	interval := s.cfg.Tracker.pacer.currentInterval()
+	interval := s.cfg.Tracker.pacer.CurrentInterval()
 	resp, err := s.respond(ctx, b, req)
 	if err != nil {
 		return nil, err
@@ -146,12 +147,12 @@ func (s *Session) HandleBeat(ctx context.Context, req *metasrvpb.HeartbeatReques
 }
 
 // recordBeat acquires a worker slot and records req in the tracker.
-func (s *Session) recordBeat(ctx context.Context, arrived time.Time, req *metasrvpb.HeartbeatRequest) (heartbeatSummary, error) {
+func (s *Session) recordBeat(ctx context.Context, arrived time.Time, req *metasrvpb.HeartbeatRequest) (nodes.HeartbeatSummary, error) {
 	if err := s.cfg.Turns.Acquire(ctx); err != nil {
-		return heartbeatSummary{}, err
+		return nodes.HeartbeatSummary{}, err
 	}
 	defer s.cfg.Turns.Release()
-	return s.cfg.Tracker.reports.recordBeat(arrived, s.stream, s.leaseKind(), req)
+	return s.cfg.Tracker.nodes.RecordBeat(arrived, s.stream, s.leaseKind(), req)
 }
 
 // isSuperseded reports whether the response to req can be skipped, because a newer heartbeat is
@@ -173,11 +174,11 @@ func (s *Session) Replaced() <-chan struct{} {
 	if s.stream == nil {
 		return nil
 	}
-	return s.stream.replaced
+	return s.stream.Replaced
 }
 
 // Slowdown returns the factor by which the node's heartbeat interval is lengthened, at least 1.
-func (s *Session) Slowdown() int { return int(s.interval / s.cfg.Tracker.cfg.configured().Interval) }
+func (s *Session) Slowdown() int { return int(s.interval / s.cfg.Tracker.cfg.Configured().Interval) }
 
 // warn logs a warning that may recur for every node and heartbeat.
 func (s *Session) warn(message string, err error, attrs ...slog.Attr) {
@@ -191,7 +192,7 @@ func (s *Session) NodeID() metasrv.NodeID { return metasrv.NodeID(s.peer.GetId()
 func (s *Session) Close() {
 	if s.stream != nil {
 		s.releaseAddress()
-		s.stream.disconnect()
+		s.stream.Disconnect()
 	}
 }
 

@@ -10,6 +10,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat/internal/admission"
+	"github.com/metasrv/metasrv/heartbeat/internal/registry"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -26,9 +28,9 @@ func (s *Session) register(ctx context.Context, arrived time.Time, req *metasrvp
 	if err := s.checkSharedStore(view, cmd, arrived); err != nil {
 		return err
 	}
-	cmd.Info = infoForVersion(reported, view.ClusterVersion())
+	cmd.Info = registry.InfoForVersion(reported, view.ClusterVersion())
 	id := metasrv.NodeID(cmd.GetPeer().GetId())
-	value, _ := view.Get(nodeKey(id))
+	value, _ := view.Get(registry.NodeKey(id))
 	if s.stream != nil && bytes.Equal(value, s.encodedRecord) && s.isRegistrationUnchanged(cmd) {
 		return nil
 	}
@@ -57,7 +59,7 @@ func (s *Session) register(ctx context.Context, arrived time.Time, req *metasrvp
 func (s *Session) checkSharedStore(view state.View, cmd *storagepb.RegisterNode, now time.Time) error {
 	store, location := cmd.Info.GetSharedStoreId(), cmd.Info.GetSharedStoreLocation()
 	switch {
-	case store == 0 && (location != "" || hasSharedAbility(cmd.Info)):
+	case store == 0 && (location != "" || registry.HasSharedAbility(cmd.Info)):
 		return metasrv.InvalidArgument("node.shared_store_id", "is 0, but the node names a location, or has ABILITY_SHARED_STORAGE")
 	case store != 0 && view.ClusterVersion() < SharedStorageMinVersion:
 		return metasrv.ErrNotReady.With("datanodes with a shared store need cluster version %d, but the cluster has version %d. "+
@@ -98,7 +100,7 @@ func (s *Session) registerCommand(arrived time.Time, req *metasrvpb.HeartbeatReq
 	}
 	cmd.Legacy = cmd.Info == nil
 	switch {
-	case s.stream.legacy:
+	case s.stream.Legacy:
 		cmd.Incarnation = 0
 	case cmd.Incarnation == 0, cmd.Incarnation == s.lostIncarnation:
 		// The node sent this request before it learned its incarnation, so use the incarnation that
@@ -123,7 +125,7 @@ func (s *Session) proposeRegistration(ctx context.Context, arrived time.Time, va
 	id := metasrv.NodeID(cmd.GetPeer().GetId())
 	var record *storagepb.NodeRecord
 	if value == nil {
-		if err := checkNotRemoved(s.cfg.Viewer.View(), id); err != nil {
+		if err := registry.CheckNotRemoved(s.cfg.Viewer.View(), id); err != nil {
 			return nil, err
 		}
 		if s.stream == nil && cmd.GetInfo().GetRole() == metasrvpb.NodeRole_NODE_ROLE_FRONTEND {
@@ -133,19 +135,19 @@ func (s *Session) proposeRegistration(ctx context.Context, arrived time.Time, va
 		}
 	} else {
 		var err error
-		if record, err = decodeNode(nodeKey(id), value); err != nil {
+		if record, err = registry.DecodeNode(registry.NodeKey(id), value); err != nil {
 			return nil, err
 		}
 		// Fail if another process has taken over the node id, because an open stream must not take
 		// it back.
 		if s.stream != nil && record.Incarnation > s.record.Incarnation {
-			return nil, errStaleIncarnation(id, s.stream.incarnation, metasrv.Incarnation(record.Incarnation))
+			return nil, registry.StaleIncarnationError(id, s.stream.Incarnation, metasrv.Incarnation(record.Incarnation))
 		}
 	}
-	if s.stream == nil && isIncarnationLostInRestore(s.cfg.Viewer.View(), record, cmd) {
+	if s.stream == nil && registry.IsIncarnationLostInRestore(s.cfg.Viewer.View(), record, cmd) {
 		s.lostIncarnation, cmd.Incarnation = cmd.Incarnation, 0
 	}
-	next, fresh, err := nextNodeRecord(record, cmd, s.cfg.Viewer.View().ClusterVersion())
+	next, fresh, err := registry.NextNodeRecord(record, cmd, s.cfg.Viewer.View().ClusterVersion())
 	if err != nil {
 		return nil, err
 	}
@@ -154,17 +156,17 @@ func (s *Session) proposeRegistration(ctx context.Context, arrived time.Time, va
 	}
 	isFrontend := RoleOf(next) == metasrvpb.NodeRole_NODE_ROLE_FRONTEND // nobody dials frontends
 	if addr := cmd.GetPeer().GetAddr(); addr != record.GetPeer().GetAddr() && !isFrontend {
-		if err := checkAddr(id, addr); err != nil {
+		if err := admission.CheckAddr(id, addr); err != nil {
 			return nil, err
 		}
-		if err := s.cfg.Tracker.addresses.awaitFreeAddress(ctx, arrived, cmd); err != nil {
+		if err := s.cfg.Tracker.addresses.AwaitFreeAddress(ctx, arrived, cmd); err != nil {
 			return nil, err
 		}
 	}
-	storageChanged := fresh && hasStorageChanged(record, cmd)
+	storageChanged := fresh && registry.HasStorageChanged(record, cmd)
 	// A process with a different data folder must not displace a live node. awaitTakeover below
 	// enforces that only for new streams, so check open streams here.
-	if storageChanged && s.stream != nil && s.cfg.Tracker.liveness.isConnectedAndLive(id, arrived) {
+	if storageChanged && s.stream != nil && s.cfg.Tracker.nodes.IsConnectedAndLive(id, arrived) {
 		return nil, errNodeIDTaken(record, storageChanged)
 	}
 	if fresh && record != nil && s.stream == nil {
@@ -172,14 +174,14 @@ func (s *Session) proposeRegistration(ctx context.Context, arrived time.Time, va
 			if err := s.lockTakeover(ctx, id); err != nil {
 				return nil, err
 			}
-			value, _ = s.cfg.Viewer.View().Get(nodeKey(id)) // reread: another process may have registered meanwhile
+			value, _ = s.cfg.Viewer.View().Get(registry.NodeKey(id)) // reread: another process may have registered meanwhile
 			return s.proposeRegistration(ctx, arrived, value, cmd)
 		}
 		if err := s.awaitTakeover(ctx, arrived, record, storageChanged); err != nil {
 			return nil, err
 		}
 	}
-	if err := s.cfg.Tracker.registrar.quota.admit(s.cfg.Viewer.View(), arrived, id, value, proto.Size(next)); err != nil {
+	if err := s.cfg.Tracker.registrar.Quota.Admit(s.cfg.Viewer.View(), arrived, id, value, proto.Size(next)); err != nil {
 		return nil, err
 	}
 	return s.commitRegistration(ctx, record, cmd, storageChanged)
@@ -200,8 +202,8 @@ func (s *Session) commitRegistration(ctx context.Context, record *storagepb.Node
 		// or it would lose its regions.
 		proposal.PlannedTerm = s.cfg.Tracker.term
 	}
-	delays := &s.cfg.Tracker.pacer.delays
-	defer delays.end(delays.begin())
+	delays := &s.cfg.Tracker.pacer.Delays
+	defer delays.End(delays.Begin())
 	out, err := s.cfg.Proposer.Propose(ctx, proposal)
 	if err != nil {
 		return nil, err
@@ -216,24 +218,6 @@ func (s *Session) commitRegistration(ctx context.Context, record *storagepb.Node
 	return result.GetNode(), nil
 }
 
-// isIncarnationLostInRestore reports whether cmd's incarnation was issued after the backup from
-// which the cluster was restored. Such a process must register as a new one. A retry of that
-// registration is recognized by its nonce.
-func isIncarnationLostInRestore(v state.View, record *storagepb.NodeRecord, cmd *storagepb.RegisterNode) bool {
-	if cmd.Incarnation == 0 || cmd.Incarnation == record.GetIncarnation() || state.RestoredAt(v) == 0 {
-		return false
-	}
-	nonce := cmd.GetInfo().GetRegistrationNonce()
-	return cmd.Incarnation > record.GetIncarnation() || nonce != 0 && nonce == record.GetInfo().GetRegistrationNonce()
-}
-
-// hasStorageChanged reports whether cmd's storage UUID differs from the node's last known UUID. A
-// missing UUID in cmd counts as different.
-func hasStorageChanged(record *storagepb.NodeRecord, cmd *storagepb.RegisterNode) bool {
-	known := lastStorageUUID(record)
-	return known != "" && known != cmd.GetInfo().GetStorageUuid()
-}
-
 // warnOfStorageChange logs that the node has registered with a different data folder.
 func (s *Session) warnOfStorageChange(id metasrv.NodeID, before, now *storagepb.NodeRecord) {
 	message := "node registered with other storage, so its earlier replicas are missing"
@@ -242,24 +226,24 @@ func (s *Session) warnOfStorageChange(id metasrv.NodeID, before, now *storagepb.
 	}
 	s.cfg.Logger.Warn(message,
 		"node_id", uint64(id), "incarnation", now.GetIncarnation(), "addr", now.GetPeer().GetAddr(),
-		"storage_uuid", now.GetInfo().GetStorageUuid(), "storage_uuid_before", lastStorageUUID(before),
-		"replicas_last_reported", s.cfg.Tracker.reports.replicaCount(id))
+		"storage_uuid", now.GetInfo().GetStorageUuid(), "storage_uuid_before", registry.LastStorageUUID(before),
+		"replicas_last_reported", s.cfg.Tracker.replicaCount(id))
 }
 
 func (s *Session) connect(id metasrv.NodeID, record *storagepb.NodeRecord) error {
 	previous := s.stream
-	connected, err := s.cfg.Tracker.nodes.connect(id, metasrv.Incarnation(record.Incarnation), record.Legacy)
+	connected, err := s.cfg.Tracker.nodes.Connect(id, metasrv.Incarnation(record.Incarnation), record.Legacy)
 	if err != nil {
 		return err
 	}
 	s.releaseAddress()
 	s.stream = connected
-	connected.node.setFrontend(RoleOf(record) == metasrvpb.NodeRole_NODE_ROLE_FRONTEND)
-	connected.node.setStorage(connected, record)
-	connected.node.setConnectTime(time.Now())
+	connected.Node.SetFrontend(RoleOf(record) == metasrvpb.NodeRole_NODE_ROLE_FRONTEND)
+	connected.Node.SetStorage(connected, record)
+	connected.Node.SetConnectTime(time.Now())
 	s.log = s.cfg.Logger.With("node_id", uint64(id), "incarnation", record.Incarnation, "term", s.cfg.Tracker.term)
 	if previous == nil {
-		s.log.Info("node connected", "role", roleName(RoleOf(record)), "addr", record.GetPeer().GetAddr(), "legacy", record.Legacy)
+		s.log.Info("node connected", "role", registry.RoleName(RoleOf(record)), "addr", record.GetPeer().GetAddr(), "legacy", record.Legacy)
 	}
-	return connected.loadWatermarks(s.cfg.Viewer)
+	return connected.LoadWatermarks(s.cfg.Viewer)
 }

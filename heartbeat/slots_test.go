@@ -2,7 +2,6 @@ package heartbeat
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -10,6 +9,8 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat/internal/reconcile"
+	"github.com/metasrv/metasrv/heartbeat/internal/reports"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
@@ -70,7 +71,7 @@ func (r largeClusterRules) Placements(_ state.View, f func(Placement)) error {
 	for node := 1; node <= r.crowd.nodes; node++ {
 		for _, s := range r.crowd.stats(node) {
 			f(Placement{
-				Table: metasrv.RegionID(s.RegionId).Table(), Node: metasrv.NodeID(node), Exact: true, Report: reportOf(s),
+				Table: metasrv.RegionID(s.RegionId).Table(), Node: metasrv.NodeID(node), Exact: true, Report: reports.FromStat(s),
 			})
 		}
 	}
@@ -121,24 +122,6 @@ func (r statelessRules) Agree(v state.View, reporter Reporter, table metasrv.Tab
 	return r.agree(v, reporter, table, report)
 }
 
-// A goroutine whose context ends stops waiting, and takes no slot from others.
-func TestSlotIsNotWaitedForForever(t *testing.T) {
-	slots := NewSlots(1)
-	if err := slots.Acquire(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancelCause(t.Context())
-	gone := errors.New("gone")
-	cancel(gone)
-	if err := slots.Acquire(ctx); !errors.Is(err, gone) {
-		t.Errorf("got %v", err)
-	}
-	slots.Release()
-	if err := slots.Acquire(t.Context()); err != nil {
-		t.Error(err)
-	}
-}
-
 // Only the newest of several waiting heartbeats is compared. But one gets a response in each
 // interval, and so does every heartbeat that asks for an outcome.
 func TestBacklogIsNotComparedBeatByBeat(t *testing.T) {
@@ -147,7 +130,7 @@ func TestBacklogIsNotComparedBeatByBeat(t *testing.T) {
 		newer := false
 		s.cfg.Newer = func() bool { return newer }
 		wantLease(t, mustBeat(t, s, leaseBeat(2, leaderStats()...)))
-		grants := func() uint64 { return c.tracker.reports.counters.Grants.Load() }
+		grants := func() uint64 { return c.tracker.nodes.Counters.Grants.Load() }
 		granted, barriers := grants(), c.barriers
 
 		newer = true
@@ -158,8 +141,8 @@ func TestBacklogIsNotComparedBeatByBeat(t *testing.T) {
 				t.Fatalf("got %v", resp)
 			}
 		}
-		if grants() != granted || c.barriers != barriers || c.tracker.reports.counters.Superseded.Load() != 3 {
-			t.Errorf("%d leases, %d barriers, %d superseded", grants()-granted, c.barriers-barriers, c.tracker.reports.counters.Superseded.Load())
+		if grants() != granted || c.barriers != barriers || c.tracker.nodes.Counters.Superseded.Load() != 3 {
+			t.Errorf("%d leases, %d barriers, %d superseded", grants()-granted, c.barriers-barriers, c.tracker.nodes.Counters.Superseded.Load())
 		}
 		if r, ok := c.tracker.Region(1, regionA, 1); !ok || r.LeaderEpoch != 7 {
 			t.Errorf("what the last of them reported was not taken: %+v", r)
@@ -169,7 +152,7 @@ func TestBacklogIsNotComparedBeatByBeat(t *testing.T) {
 		if resp := mustBeat(t, s, asking); len(resp.GetInSyncResults()) != 1 {
 			t.Errorf("what it asked for got %v", resp)
 		}
-		time.Sleep(c.tracker.cfg.initial.Interval)
+		time.Sleep(c.tracker.Config().Interval)
 		if resp := mustBeat(t, s, leaseBeat(7, changed...)); resp.GetSequence() != 7 {
 			t.Errorf("nothing was served for an interval, then %v", resp)
 		}
@@ -202,7 +185,7 @@ func TestLongComparisonsTakeSeveralSlices(t *testing.T) {
 		c.rules.agree = func(_ state.View, reporter Reporter, _ metasrv.TableID, report []RegionReport) (ComparisonResult, error) {
 			if reporter.Node == 1 {
 				compared.Add(1)
-				time.Sleep(maxCompareTime / 2)
+				time.Sleep(reconcile.MaxCompareTime / 2)
 			}
 			return leadingAll(report), nil
 		}
@@ -238,33 +221,33 @@ func TestMarksBetweenSlicesCount(t *testing.T) {
 		mustCatchUp(t, c)
 		agree := c.rules.agree
 		c.rules.agree = func(v state.View, reporter Reporter, table metasrv.TableID, report []RegionReport) (ComparisonResult, error) {
-			time.Sleep(maxCompareTime)
+			time.Sleep(reconcile.MaxCompareTime)
 			return agree(v, reporter, table, report)
 		}
-		s.stream.node.mu.Lock()
-		s.stream.node.markAllTablesDirty()
-		s.stream.node.mu.Unlock()
+		s.stream.Node.Lock()
+		s.stream.Node.Comparison.MarkAllTablesDirty()
+		s.stream.Node.Unlock()
 		c.tracker.WithholdLease(1, regionA)
-		decide := func(before reconcileResult) reconcileResult {
-			d, err := c.tracker.reconciler.decide(s.stream, c.rules, c, c.View(), s.lastBeat, before)
+		decide := func(before reconcile.Result) reconcile.Result {
+			d, err := c.tracker.reconciler.Decide(s.stream, c.rules, c, c.View(), s.lastBeat, before)
 			if err != nil {
 				t.Fatal(err)
 			}
 			return d
 		}
 		c.rules.compared = nil
-		d := decide(reconcileResult{})
-		if !d.unfinished || d.granted || len(c.rules.compared) != 1 {
+		d := decide(reconcile.Result{})
+		if !d.Unfinished || d.Granted || len(c.rules.compared) != 1 {
 			t.Fatalf("after tables %v: %+v", c.rules.compared, d)
 		}
 		// The leader of regionA changes and its withholding ends, whichever table was compared
 		// first.
 		c.set(t, elect(regionA, 9, 2, 2))
 		c.tracker.ResumeRegionLease(1, regionA)
-		for d.unfinished {
+		for d.Unfinished {
 			d = decide(d)
 		}
-		if !d.granted || len(d.ungranted) != 1 || d.ungranted[0].GetReplicaId() != 1 {
+		if !d.Granted || len(d.Ungranted) != 1 || d.Ungranted[0].GetReplicaId() != 1 {
 			t.Errorf("decided %+v", d)
 		}
 	})
@@ -275,7 +258,7 @@ func TestTablesThatWaitAreComparedOnceABeat(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, s := clusterWithLease(t)
 		c.rules.agree = func(_ state.View, _ Reporter, _ metasrv.TableID, report []RegionReport) (ComparisonResult, error) {
-			time.Sleep(maxCompareTime)
+			time.Sleep(reconcile.MaxCompareTime)
 			a := leadingAll(report)
 			a.Waits = true
 			return a, nil

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat/internal/nodes"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -133,7 +134,7 @@ func TestLastBeatOfAPredecessorRefusesNobody(t *testing.T) {
 				_, err := next.HandleBeat(t.Context(), firstBeat(1, 2))
 				ended <- err
 			}()
-			pause := time.Second / takeoverPollsPerHeartbeat
+			pause := time.Second / nodes.TakeoverPollsPerHeartbeat
 			time.Sleep(pause - time.Millisecond)
 			mustBeat(t, old, &metasrvpb.HeartbeatRequest{Sequence: 2})
 			c.tracker.TickWithReadDelay(readDelay)

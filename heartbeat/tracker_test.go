@@ -2,15 +2,11 @@ package heartbeat
 
 import (
 	"errors"
-	"slices"
 	"testing"
 	"time"
 
-	"github.com/google/go-cmp/cmp"
-	"pgregory.net/rapid"
-
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/internal/devtools/seed/property"
+	"github.com/metasrv/metasrv/heartbeat/internal/nodes"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/memory"
@@ -32,18 +28,18 @@ func newTracker(t testing.TB) *Tracker {
 	return tracker
 }
 
-func mustConnect(t testing.TB, tracker *Tracker, id metasrv.NodeID, incarnation metasrv.Incarnation) *stream {
+func mustConnect(t testing.TB, tracker *Tracker, id metasrv.NodeID, incarnation metasrv.Incarnation) *nodes.Stream {
 	t.Helper()
-	s, err := tracker.nodes.connect(id, incarnation, false)
+	s, err := tracker.nodes.Connect(id, incarnation, false)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return s
 }
 
-func mustObserve(t testing.TB, tracker *Tracker, after time.Duration, s *stream, req *metasrvpb.HeartbeatRequest) {
+func mustObserve(t testing.TB, tracker *Tracker, after time.Duration, s *nodes.Stream, req *metasrvpb.HeartbeatRequest) {
 	t.Helper()
-	if _, err := tracker.reports.recordBeat(start.Add(after), s, noLease, req); err != nil {
+	if _, err := tracker.nodes.RecordBeat(start.Add(after), s, nodes.NoLease, req); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -138,14 +134,14 @@ func TestStreams(t *testing.T) {
 
 	second := mustConnect(t, tracker, 1, 5)
 	select {
-	case <-first.replaced:
+	case <-first.Replaced:
 	default:
 		t.Error("the first stream isn't told that it is replaced")
 	}
-	if _, err := tracker.reports.recordBeat(start, first, noLease, &metasrvpb.HeartbeatRequest{}); !errors.Is(err, metasrv.ErrStreamReplaced) {
+	if _, err := tracker.nodes.RecordBeat(start, first, nodes.NoLease, &metasrvpb.HeartbeatRequest{}); !errors.Is(err, metasrv.ErrStreamReplaced) {
 		t.Errorf("beat on a replaced stream: %v", err)
 	}
-	first.disconnect()
+	first.Disconnect()
 	mustObserve(t, tracker, 0, second, &metasrvpb.HeartbeatRequest{})
 	if got := tracker.AppendRegions(nil, 1); len(got) != 2 {
 		t.Errorf("the process's report is lost with its stream: %v", got)
@@ -155,10 +151,10 @@ func TestStreams(t *testing.T) {
 	if got := tracker.AppendRegions(nil, 1); len(got) != 0 {
 		t.Errorf("the report of another process is kept: %v", got)
 	}
-	if _, err := tracker.reports.recordBeat(start, second, noLease, &metasrvpb.HeartbeatRequest{}); !errors.Is(err, metasrv.ErrStaleIncarnation) {
+	if _, err := tracker.nodes.RecordBeat(start, second, nodes.NoLease, &metasrvpb.HeartbeatRequest{}); !errors.Is(err, metasrv.ErrStaleIncarnation) {
 		t.Errorf("beat of a stale incarnation: %v", err)
 	}
-	if _, err := tracker.nodes.connect(1, 5, false); !errors.Is(err, metasrv.ErrStaleIncarnation) {
+	if _, err := tracker.nodes.Connect(1, 5, false); !errors.Is(err, metasrv.ErrStaleIncarnation) {
 		t.Errorf("stream of a stale incarnation: %v", err)
 	}
 	mustObserve(t, tracker, 0, third, &metasrvpb.HeartbeatRequest{})
@@ -171,15 +167,15 @@ func TestSequences(t *testing.T) {
 		mustObserve(t, tracker, time.Duration(i)*time.Second, s, &metasrvpb.HeartbeatRequest{
 			Sequence: sequence, NodeStat: &metasrvpb.NodeStat{Rcus: sequence},
 		})
-		if i == 4 && s.node.load.stat.Rcus != 5 {
-			t.Errorf("an old beat's statistics replaced newer ones: %v", s.node.load.stat)
+		if i == 4 && s.Node.Reports.Load.Stat.Rcus != 5 {
+			t.Errorf("an old beat's statistics replaced newer ones: %v", s.Node.Reports.Load.Stat)
 		}
 	}
 	want := Anomalies{SequenceGaps: 2, SequenceRepeats: 2}
 	if got := tracker.Anomalies(); got != want {
 		t.Errorf("counted %+v, want %+v", got, want)
 	}
-	if got := s.node.arrivals.lastBeat; !got.Equal(start.Add(6 * time.Second)) {
+	if got := s.Node.Arrivals.LastBeat; !got.Equal(start.Add(6 * time.Second)) {
 		t.Errorf("last beat %v", got)
 	}
 }
@@ -203,7 +199,7 @@ func TestRates(t *testing.T) {
 			ReportInterval: &metasrvpb.TimeInterval{StartTimestampMillis: c.start, EndTimestampMillis: c.end},
 			NodeStat:       &metasrvpb.NodeStat{Rcus: c.rcus, Wcus: 2 * c.rcus},
 		})
-		if got := s.node.load.rates; got != (Rates{RCUs: c.want, WCUs: 2 * c.want}) {
+		if got := s.Node.Reports.Load.Rates; got != (Rates{RCUs: c.want, WCUs: 2 * c.want}) {
 			t.Errorf("beat %d: %+v, want %v", i, got, c.want)
 		}
 	}
@@ -232,7 +228,7 @@ func TestRegion(t *testing.T) {
 			t.Errorf("%+v: found %+v", missing, got)
 		}
 	}
-	legacy, err := tracker.nodes.connect(2, 2, true)
+	legacy, err := tracker.nodes.Connect(2, 2, true)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -246,90 +242,23 @@ func TestRegion(t *testing.T) {
 	}
 }
 
-// TestReports compares the sorted lists with a map.
-func TestReports(t *testing.T) {
-	property.Check(t, func(t *rapid.T) {
-		type key struct{ region, replica uint64 }
-		model := map[key]uint64{}
-		var list regionReports
-		sum := uint64(0)
-		for range rapid.IntRange(1, 8).Draw(t, "beats") {
-			full := rapid.Bool().Draw(t, "full")
-			if full {
-				clear(model)
-			}
-			var stats []*metasrvpb.RegionStat
-			var removed []*metasrvpb.ReplicaRef
-			named := map[key]bool{}
-			for range rapid.IntRange(0, 100).Draw(t, "replicas") {
-				k := key{rapid.Uint64Range(1, 50).Draw(t, "region"), rapid.Uint64Range(0, 2).Draw(t, "replica")}
-				if named[k] {
-					continue
-				}
-				named[k] = true
-				rows := rapid.Uint64().Draw(t, "rows")
-				if !full && rapid.IntRange(0, 3).Draw(t, "gone") == 0 {
-					delete(model, k)
-					removed = append(removed, &metasrvpb.ReplicaRef{RegionId: k.region, ReplicaId: k.replica})
-					continue
-				}
-				model[k] = rows
-				stats = append(stats, &metasrvpb.RegionStat{
-					RegionId: k.region, ReplicaId: k.replica, ApproximateRows: rows, LeaderEpoch: rows % 3,
-				})
-			}
-			before := slices.Clone(list)
-			var d reportDelta
-			if full {
-				list, d = list.applyFull(stats, 1)
-			} else {
-				list, d = list.applyIncremental(stats, removed, 1)
-			}
-			sum += d.digest
-			checkDelta(t, before, list, sum, d)
-			got := map[key]uint64{}
-			for _, r := range list {
-				got[key{uint64(r.Region), uint64(r.Replica)}] = r.Rows
-			}
-			if diff := cmp.Diff(model, got); diff != "" || len(list) != len(model) {
-				t.Fatalf("%d entries:\n%s", len(list), diff)
-			}
-			if !slices.IsSortedFunc(list, RegionReport.compare) {
-				t.Fatal("not sorted")
+func TestConfig(t *testing.T) {
+	if err := DefaultConfig().Validate(); err != nil {
+		t.Fatal(err)
+	}
+	for field, broken := range map[string]func(*Config){
+		"heartbeat_interval": func(c *Config) { c.Interval = 0 },
+		"suspect_after":      func(c *Config) { c.SuspectAfter = c.Interval },
+		"down_after":         func(c *Config) { c.DownAfter = c.SuspectAfter },
+		"grace":              func(c *Config) { c.Grace = c.DownAfter - 1 },
+	} {
+		c := DefaultConfig()
+		broken(&c)
+		_, ofTracker := NewTracker(c, 1, start)
+		for _, err := range []error{c.Validate(), ofTracker} {
+			if e, ok := errors.AsType[*metasrv.Error](err); !ok || e.Field != field {
+				t.Errorf("the error is %v, want one of field %s", err, field)
 			}
 		}
-	})
-}
-
-// checkDelta checks that the digest is the digest of the reports, and that every table is listed in
-// which a fact for a lease has changed.
-func checkDelta(t *rapid.T, before, after regionReports, sum uint64, d reportDelta) {
-	want := uint64(0)
-	for _, r := range after {
-		want += r.hash()
-	}
-	if sum != want {
-		t.Fatalf("digest %x, want %x", sum, want)
-	}
-	differs := func(a, b regionReports) {
-		for _, r := range a {
-			i, ok := b.search(r.Region, r.Replica)
-			if (!ok || !b[i].sameLeaseFields(r)) && !slices.Contains(d.tables, r.Region.Table()) {
-				t.Fatalf("the change of %+v was not noticed", r)
-			}
-		}
-	}
-	differs(before, after)
-	differs(after, before)
-}
-
-func TestReportsShrink(t *testing.T) {
-	list, _ := regionReports(nil).applyFull(regionStats(1000), 1)
-	if list, _ = list.applyFull(regionStats(10), 1); cap(list) > 64 {
-		t.Errorf("%d entries are held for 10", cap(list))
-	}
-	twice := append(regionStats(3), regionStats(3)...)
-	if list, _ = list.applyFull(twice, 1); len(list) != 3 {
-		t.Errorf("%d entries for 3 replicas named twice", len(list))
 	}
 }

@@ -94,8 +94,8 @@ func TestSampleIsNearTheChange(t *testing.T) {
 		change := tree.Change([]string{file})
 		return selectSuite(tree, unmarked, modules, []string{"./..."}).affectedBy(change).sample(change)
 	}
-	got := sampleFor("heartbeat/lease.go")
-	if got[0].selected[0].File != "heartbeat/lease_test.go" || got.count() > samplePackages*sampleTests {
+	got := sampleFor("heartbeat/tracker_leases.go")
+	if got[0].selected[0].File != "heartbeat/tracker_leases_test.go" || got.count() > samplePackages*sampleTests {
 		t.Errorf("the sample has %d tests, and begins with %v", got.count(), got[0].selected[0])
 	}
 	var dirs []string

@@ -19,12 +19,12 @@ var deletionChecks = []safetyCheck{
 	},
 	{
 		name:   "a new metasrv leader loads the watermarks",
-		module: ".", file: "heartbeat/watermark_store.go", pkg: "./server/regionsim", test: "TestOldDiskIsRecognizedByLaterMetasrvLeaders",
-		original: "if ns.watermarks.addMissing(stored); ", mutated: "if ",
+		module: ".", file: "heartbeat/internal/reconcile/watermark_store.go", pkg: "./server/regionsim", test: "TestOldDiskIsRecognizedByLaterMetasrvLeaders",
+		original: "if c.watermarks.AddMissing(stored); ", mutated: "if ",
 	},
 	{
 		name:   "a leader on an old disk can't change the in-sync set",
-		module: ".", file: "heartbeat/watermark.go", pkg: "./server/regionsim", test: "TestOldDiskIsRecognizedByLaterMetasrvLeaders",
+		module: ".", file: "heartbeat/internal/reconcile/watermark.go", pkg: "./server/regionsim", test: "TestOldDiskIsRecognizedByLaterMetasrvLeaders",
 		original: "return pending\n", mutated: "return false\n",
 	},
 	{
@@ -44,8 +44,8 @@ var deletionChecks = []safetyCheck{
 	},
 	{
 		name:   "reports from before a node's return are no evidence",
-		module: ".", file: "heartbeat/evidence.go", pkg: "./server/regionsim", test: "TestReplacedReplicaOnOldDisksIsKept",
-		original: " || ns.arrivals.lastValidBeat.Before(since)", mutated: "",
+		module: ".", file: "heartbeat/internal/nodes/evidence.go", pkg: "./server/regionsim", test: "TestReplacedReplicaOnOldDisksIsKept",
+		original: " || ns.Arrivals.LastValidBeat.Before(since)", mutated: "",
 	},
 	{
 		name:   "no command overwrites a schema that only datanodes know",

@@ -100,8 +100,8 @@ var safetyChecks = slices.Concat([]safetyCheck{
 	},
 	{
 		name:   "a region that is being taken away is in no grant",
-		module: ".", file: "heartbeat/lease.go", pkg: "./heartbeat", test: "TestWithhold",
-		original: "range ns.withheld {\n\t\tfor _, r", mutated: "range map[metasrv.RegionID]withheldRegion(nil) {\n\t\tfor _, r",
+		module: ".", file: "heartbeat/internal/nodes/decision.go", pkg: "./heartbeat", test: "TestWithhold",
+		original: "range ns.Leases.WithheldRegions() {\n\t\tfor _, r", mutated: "range map[metasrv.RegionID]bool(nil) {\n\t\tfor _, r",
 	},
 	{
 		name:   "a target in tsdb inherits the write ids",
@@ -130,12 +130,12 @@ var safetyChecks = slices.Concat([]safetyCheck{
 	},
 	{
 		name:   "a lease is waited for until its node has replaced it",
-		module: ".", file: "heartbeat/grants.go", pkg: "./heartbeat", test: "TestLeaseIsReplacedByAShorterOne",
+		module: ".", file: "heartbeat/internal/leases/grants.go", pkg: "./heartbeat", test: "TestLeaseIsReplacedByAShorterOne",
 		original: "g.leases[0].sequence < sequence", mutated: "true",
 	},
 	{
 		name:   "metasrv waits longer for the end of a lease than its node counts",
-		module: ".", file: "heartbeat/lease.go", pkg: "./server/regionsim", test: "TestRegions",
+		module: ".", file: "heartbeat/internal/timing/config.go", pkg: "./server/regionsim", test: "TestRegions",
 		original: "return lease + lease/leaseMarginDivisor", mutated: "return lease",
 		env: []string{"KINDS=metasrv-leader,pause,deaf,transfer", "FIRST=1", "SEED=", "SCHEDULES=10"},
 	},

@@ -27,8 +27,9 @@ var randomScheduleChecks = []safetyCheck{
 		file: "heartbeat/succession/succession.go", original: "c == SetBack || c == Removed", mutated: "c == SetBack || c == OtherStorage || c == Removed",
 	},
 	{
-		name: "a follower whose log has shrunk is not in sync",
-		file: "heartbeat/watermark.go", original: "if r.Log() == (succession.LogPosition{}) {", mutated: "if !r.Leads() || r.Log() == (succession.LogPosition{}) {",
+		name:     "a follower whose log has shrunk is not in sync",
+		file:     "heartbeat/internal/reconcile/watermark.go",
+		original: "if r.Log() == (succession.LogPosition{}) {", mutated: "if !r.Leads() || r.Log() == (succession.LogPosition{}) {",
 	},
 }
 

@@ -2,7 +2,7 @@ package main
 
 // sharedChecks are metasrv's rules for tables in a shared store.
 var sharedChecks = []safetyCheck{
-	sharedCheck("a restarted process inherits no epoch", "heartbeat/applier_storage.go", "TestRestartedOwnerGetsItsRegionsInANewEpoch",
+	sharedCheck("a restarted process inherits no epoch", "heartbeat/internal/registry/applier_storage.go", "TestRestartedOwnerGetsItsRegionsInANewEpoch",
 		"default:\n\t\tnext.StorageGeneration++", "default:"),
 	sharedCheck("each owner gets a new epoch", "router/shared.go", "TestRestartedOwnerGetsItsRegionsInANewEpoch",
 		"region.LeaderEpoch++", ""),
