@@ -3,26 +3,18 @@ package main
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/metasrv/metasrv/internal/devtools/doctest"
 	"github.com/metasrv/metasrv/internal/devtools/suite"
 	"github.com/metasrv/metasrv/internal/ports"
 )
 
 const mainGuide, sharedGuide = "../../docs/building-a-database.md", "../../docs/shared-storage.md"
-
-// blocksOfGuide returns the code blocks of a guide in one language.
-func blocksOfGuide(t *testing.T, guide, language string) (blocks []string) {
-	for _, match := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(read(t, guide), -1) {
-		blocks = append(blocks, match[1])
-	}
-	return blocks
-}
 
 func read(t *testing.T, file string) string {
 	t.Helper()
@@ -35,7 +27,7 @@ func read(t *testing.T, file string) string {
 
 func TestGuideHasTheWholeProgram(t *testing.T) {
 	_, main, _ := strings.Cut(read(t, "main.go"), "\n")
-	if diff := cmp.Diff(read(t, "store.go")+"\n"+main, strings.Join(blocksOfGuide(t, mainGuide, "go"), "\n")); diff != "" {
+	if diff := cmp.Diff(read(t, "store.go")+"\n"+main, strings.Join(doctest.Blocks(t, mainGuide, "go"), "\n")); diff != "" {
 		t.Error(diff)
 	}
 }
@@ -43,9 +35,9 @@ func TestGuideHasTheWholeProgram(t *testing.T) {
 // The commands run as they are pasted, without pauses, but on free ports.
 func TestCommandsOfTheGuide(t *testing.T) {
 	suite.E2E(t)
-	blocks := blocksOfGuide(t, mainGuide, "sh")
+	blocks := doctest.Blocks(t, mainGuide, "sh")
 	t.Run("kv", func(t *testing.T) { runCommands(t, blocks[1], "^red\n$") })
-	t.Run("shared", func(t *testing.T) { runCommands(t, blocksOfGuide(t, sharedGuide, "sh")[0], "^red\n$") })
+	t.Run("shared", func(t *testing.T) { runCommands(t, doctest.Blocks(t, sharedGuide, "sh")[0], "^red\n$") })
 	t.Run("pebble", func(t *testing.T) { runCommands(t, blocks[3], "\napple\tgreen\nplum\tblue\n") })
 }
 
@@ -76,9 +68,8 @@ func runCommands(t *testing.T, commands, wantPattern string) {
 		"metactl", fmt.Sprintf("%q/metactl --endpoints %s", bin, addrs[0]),
 		"127.0.0.1:4001", addrs[3], "127.0.0.1:4002", addrs[4], "127.0.0.1:4003", addrs[2],
 	).Replace(commands)
-	cmd := exec.CommandContext(t.Context(), "bash", "-ec", "trap 'kill -9 $(jobs -p); wait' EXIT\n"+script)
-	cmd.Dir, cmd.Stderr = t.TempDir(), t.Output()
-	if out, err := cmd.Output(); !regexp.MustCompile(wantPattern).Match(out) || err != nil {
-		t.Errorf("got %q, %v", out, err)
+	out, code := doctest.StartShell(t, t.TempDir()).Run("set -e\n" + script)
+	if !regexp.MustCompile(wantPattern).MatchString(out) || code != 0 {
+		t.Errorf("got %q, exit code %d", out, code)
 	}
 }
