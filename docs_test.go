@@ -24,6 +24,9 @@ var (
 	// codeOf has the packages of a rule.
 	codeOf      = regexp.MustCompile(`(?m)^Code: ([^.]+)\.`)
 	packageName = regexp.MustCompile("`([a-z][\\w/]*)`")
+
+	// guaranteeTable has the first heading of a table, and its rows.
+	guaranteeTable = regexp.MustCompile(`(?m)^\| (guarantee|a restore loses) \|.*\n.*\n((?:\|.*\n)+)`)
 )
 
 // Relative links in all documents lead to a file, and to a heading if they name one.
@@ -46,21 +49,44 @@ func TestLinksInDocuments(t *testing.T) {
 	}
 }
 
-// The files, packages and tests that these documents name exist.
-func TestNamesInDocuments(t *testing.T) {
+// The tests that any document names exist.
+func TestTestsInDocuments(t *testing.T) {
 	tests := map[string]bool{}
 	for _, file := range files(t, "_test.go") {
 		for _, found := range testFunc.FindAllStringSubmatch(read(t, file), -1) {
 			tests[found[1]] = true
 		}
 	}
-	for _, document := range []string{"ARCHITECTURE.md", "docs/correctness.md"} {
+	for _, document := range files(t, ".md") {
 		text := codeBlock.ReplaceAllString(read(t, document), "")
 		for _, found := range testName.FindAllStringSubmatch(text, -1) {
 			if !tests[found[1]] {
 				t.Errorf("%s: there is no test %s", document, found[1])
 			}
 		}
+	}
+}
+
+// Each row of a table of guarantees names a test. A loss may say instead that it has none.
+func TestGuaranteesNameTheirTests(t *testing.T) {
+	tables := guaranteeTable.FindAllStringSubmatch(read(t, "docs/guarantees.md"), -1)
+	if len(tables) == 0 {
+		t.Fatal("docs/guarantees.md has no table of guarantees")
+	}
+	for _, table := range tables {
+		for row := range strings.Lines(table[2]) {
+			untestedLoss := table[1] != "guarantee" && strings.Contains(row, "| none")
+			if !testName.MatchString(row) && !untestedLoss {
+				t.Errorf("docs/guarantees.md names no test in %s", row)
+			}
+		}
+	}
+}
+
+// The files and packages that these documents name exist.
+func TestNamesInDocuments(t *testing.T) {
+	for _, document := range []string{"ARCHITECTURE.md", "docs/correctness.md"} {
+		text := codeBlock.ReplaceAllString(read(t, document), "")
 		for _, found := range filePath.FindAllStringSubmatch(text, -1) {
 			if !exists(found[1]) {
 				t.Errorf("%s: there is no %s", document, found[1])
