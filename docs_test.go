@@ -27,6 +27,8 @@ var (
 
 	// guaranteeTable has the first heading of a table, and its rows.
 	guaranteeTable = regexp.MustCompile(`(?m)^\| (guarantee|a restore loses) \|.*\n.*\n((?:\|.*\n)+)`)
+	// hexWord skips suffixes of names, as in the member id m1-5f3a09c2.
+	hexWord = regexp.MustCompile(`(?:^|[^\w-])([0-9a-f]{7,40})\b`)
 )
 
 // Relative links in all documents lead to a file, and to a heading if they name one.
@@ -101,6 +103,20 @@ func TestNamesInDocuments(t *testing.T) {
 		for _, name := range packages(text) {
 			if !exists(name) {
 				t.Errorf("%s: there is no package %s", document, name)
+			}
+		}
+	}
+}
+
+// Documents name releases by their numbers, which docs/releases.md maps to commits.
+func TestNoCommitHashesInDocuments(t *testing.T) {
+	for _, document := range files(t, ".md") {
+		if document == "docs/releases.md" {
+			continue
+		}
+		for _, found := range hexWord.FindAllStringSubmatch(read(t, document), -1) {
+			if word := found[1]; strings.ContainsAny(word, "abcdef") && strings.ContainsAny(word, "0123456789") {
+				t.Errorf("%s: %s looks like a commit hash: name a release of docs/releases.md", document, word)
 			}
 		}
 	}
