@@ -9,6 +9,9 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/ctltest"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/failure"
 	"github.com/metasrv/metasrv/internal/devtools/suite"
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
@@ -22,7 +25,7 @@ func runBench(ctx context.Context, t *testing.T, c *fakeCluster, args ...string)
 		endpoints = append(endpoints, m.addr)
 	}
 	args = append([]string{"bench"}, append(args, "-o", "json", "--endpoints", strings.Join(endpoints, ","))...)
-	code = newTestApp(stdStreams{in: strings.NewReader(""), out: &out, err: &errOut}).run(ctx, args, os.Getenv)
+	code = run(ctx, ctltest.NewEnv(ctl.Streams{In: strings.NewReader(""), Out: &out, Err: &errOut}), args, os.Getenv)
 	if out.Len() > 0 {
 		if err := json.Unmarshal(out.Bytes(), &report); err != nil {
 			t.Fatalf("%v in %s", err, out.String())
@@ -81,7 +84,7 @@ func TestBenchAfterAnInterruptionCleansUp(t *testing.T) {
 func TestBenchRefusesUnsafeRuns(t *testing.T) {
 	c := fakeForBench(t)
 	_, says, code := runBench(t.Context(), t, c, "put")
-	if code != exitUsage || !strings.Contains(says, "the cluster is in use (it has 3 nodes, 3 tables)") || !strings.Contains(says, "--yes") {
+	if code != failure.ExitUsage || !strings.Contains(says, "the cluster is in use (it has 3 nodes, 3 tables)") || !strings.Contains(says, "--yes") {
 		t.Errorf("in use: exit code %d, says %s", code, says)
 	}
 	if c.store.puts > 0 {
@@ -89,7 +92,7 @@ func TestBenchRefusesUnsafeRuns(t *testing.T) {
 	}
 	c.empty.Store(true)
 	c.store.values = map[string][]byte{"app/x": []byte("theirs")}
-	if _, says, code := runBench(t.Context(), t, c, "put"); code != exitUsage || !strings.Contains(says, `it has keys such as "app/x"`) {
+	if _, says, code := runBench(t.Context(), t, c, "put"); code != failure.ExitUsage || !strings.Contains(says, `it has keys such as "app/x"`) {
 		t.Errorf("with keys only: exit code %d, says %s", code, says)
 	}
 	c.store.values = nil
@@ -163,7 +166,7 @@ func TestBenchRouteLooksUpTables(t *testing.T) {
 	if code != 0 || report.Operations != 50 || report.Items != "routes" || report.ItemsPerSecond != report.PerSecond {
 		t.Errorf("exit code %d, report %+v, says %s", code, report, says)
 	}
-	if _, says, code := runBench(t.Context(), t, c, "route", "--yes"); code != exitUsage || !strings.Contains(says, "create-table") {
+	if _, says, code := runBench(t.Context(), t, c, "route", "--yes"); code != failure.ExitUsage || !strings.Contains(says, "create-table") {
 		t.Errorf("without tables: exit code %d, says %s", code, says)
 	}
 }
@@ -172,7 +175,7 @@ func TestBenchRouteLooksUpTables(t *testing.T) {
 func TestBenchCreateTableRefusesDatanodes(t *testing.T) {
 	c := fakeForBench(t)
 	_, says, code := runBench(t.Context(), t, c, "create-table", "--yes", "--nodes", "3")
-	if code != exitUsage || !strings.Contains(says, "1 (10.0.1.1:4001)") {
+	if code != failure.ExitUsage || !strings.Contains(says, "1 (10.0.1.1:4001)") {
 		t.Errorf("exit code %d, says %s", code, says)
 	}
 }
@@ -180,14 +183,16 @@ func TestBenchCreateTableRefusesDatanodes(t *testing.T) {
 func TestBenchFlagsAreChecked(t *testing.T) {
 	c := fakeForBench(t)
 	for _, args := range [][]string{
-		{"put", "--clients", "0"}, {"route", "--tables-per-call", "0"}, {"create-table", "--nodes", "0"}, {"create-table", "--nodes", "1"}, {"put", "--duration", "0"}, {"put", "--value-size", "0"}, {"put", "--prefix", ""},
+		{"put", "--clients", "0"}, {"route", "--tables-per-call", "0"}, {"create-table", "--nodes", "0"}, {"create-table", "--nodes", "1"},
+		{"put", "--duration", "0"}, {"put", "--value-size", "0"}, {"put", "--prefix", ""},
 		{"range", "--read-level", "fresh"}, {"range", "--members", "m1"}, {"put", "--keys", "0"},
 		{"heartbeat", "--changed", "NaN"}, {"put", "--rate", "Inf"}, {"heartbeat", "--interval", "1h"}, {"heartbeat", "--first-node-id", "1", "--nodes", "1"},
 		{"heartbeat", "--regions-per-table", "999999", "--nodes", "1"}, {"create-table", "--regions", "999999", "--nodes", "2"},
 		{"watch", "--watches", "0"}, {"txn", "--prefix", ""},
-		{"heartbeat", "--nodes", "0"}, {"heartbeat", "--changed", "101%"}, {"heartbeat", "--regions", "0", "--nodes", "3"}, {"heartbeat", "--replicas", "2", "--nodes", "1"},
+		{"heartbeat", "--nodes", "0"}, {"heartbeat", "--changed", "101%"}, {"heartbeat", "--regions", "0", "--nodes", "3"},
+		{"heartbeat", "--replicas", "2", "--nodes", "1"},
 	} {
-		if _, says, code := runBench(t.Context(), t, c, args...); code != exitUsage || !strings.Contains(says, args[1]) {
+		if _, says, code := runBench(t.Context(), t, c, args...); code != failure.ExitUsage || !strings.Contains(says, args[1]) {
 			t.Errorf("%v: exit code %d, says %s", args, code, says)
 		}
 	}

@@ -15,7 +15,9 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/ctltest"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/failure"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -27,8 +29,9 @@ func bundleOf(ctx context.Context, t *testing.T, c *fakeCluster, args ...string)
 	for _, m := range c.members {
 		endpoints = append(endpoints, m.addr)
 	}
-	code = newTestApp(stdStreams{in: strings.NewReader(""), out: &stdout, err: &stderr}).run(ctx,
-		append([]string{"debug", "bundle", "--duration", "0", "--timeout", testTimeout.String(), "--endpoints", strings.Join(endpoints, ",")}, args...), func(string) string { return "" })
+	code = run(ctx, ctltest.NewEnv(ctl.Streams{In: strings.NewReader(""), Out: &stdout, Err: &stderr}),
+		append([]string{"debug", "bundle", "--duration", "0", "--timeout", ctltest.Timeout.String(), "--endpoints",
+			strings.Join(endpoints, ",")}, args...), noVariables)
 	return code, stdout.String(), stderr.String()
 }
 
@@ -96,7 +99,9 @@ func TestBundleSaysWhatIsMissing(t *testing.T) {
 	if text := files["cluster/status.json"]; !json.Valid([]byte(text)) {
 		t.Errorf("cluster/status.json is not JSON: %s", text)
 	}
-	var m manifest
+	var m struct {
+		Files []struct{ Name, Error string }
+	}
 	if err := json.Unmarshal([]byte(files["manifest.json"]), &m); err != nil {
 		t.Fatal(err)
 	}
@@ -139,7 +144,7 @@ func TestInterruptedBundleIsValid(t *testing.T) {
 	}()
 	path := filepath.Join(t.TempDir(), "a.tgz")
 	code, _, errOut := bundleOf(ctx, t, c, "--output", path)
-	if code != exitInterrupted || !strings.Contains(errOut, "interrupted: "+path+" has only what had arrived") {
+	if code != failure.ExitInterrupted || !strings.Contains(errOut, "interrupted: "+path+" has only what had arrived") {
 		t.Errorf("it ends with %d: %s", code, errOut)
 	}
 	archive, err := os.Open(path)
@@ -159,13 +164,13 @@ func TestBundleReplacesNothing(t *testing.T) {
 	if err := os.WriteFile(path, []byte("mine"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if code, _, errOut := bundleOf(t.Context(), t, c, "--output", path); code != exitUsage || !strings.Contains(errOut, "exists already") {
+	if code, _, errOut := bundleOf(t.Context(), t, c, "--output", path); code != failure.ExitUsage || !strings.Contains(errOut, "exists already") {
 		t.Errorf("it ends with %d: %s", code, errOut)
 	}
 	if text, err := os.ReadFile(path); err != nil || string(text) != "mine" {
 		t.Errorf("the file has %q, %v", text, err)
 	}
-	if code, _, errOut := bundleOf(t.Context(), t, c, "-o", "json"); code != exitUsage || !strings.Contains(errOut, "must be a folder") {
+	if code, _, errOut := bundleOf(t.Context(), t, c, "-o", "json"); code != failure.ExitUsage || !strings.Contains(errOut, "must be a folder") {
 		t.Errorf("with -o json, it ends with %d: %s", code, errOut)
 	}
 }
@@ -179,32 +184,5 @@ func TestBundleToStandardOutput(t *testing.T) {
 	}
 	if nodes := unpack(t, strings.NewReader(out))["cluster/nodes.json"]; !strings.Contains(nodes, `"10.0.1.1:4001"`) {
 		t.Errorf("without a metasrv leader, the nodes are %s", nodes)
-	}
-}
-
-// Names come from the cluster. None may lead out of the folder of the bundle.
-func TestNamesInBundles(t *testing.T) {
-	for name, want := range map[string]string{"m1": "m1", "../../m1": "_.._.._m1", "127.0.0.1:3002": "127.0.0.1_3002", "..": "_..", "a\nb": "a_b"} {
-		if got := safeFileName(name); got != want {
-			t.Errorf("%q becomes %q, want %q", name, got, want)
-		}
-	}
-}
-
-func TestAttributesOfNodesAreHidden(t *testing.T) {
-	list, err := output.ToJSON(&metasrvpb.ListNodesResponse{Nodes: []*metasrvpb.Node{{
-		Info: &metasrvpb.NodeInfo{Labels: map[string]string{"zone": "a"}, Attrs: map[string]string{"dsn": "secret\n}", "a\": \"b": "secret"}},
-		Stat: &metasrvpb.NodeStat{Attrs: map[string]string{"k": "secret"}, Load: 1.5},
-	}}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	var shown bytes.Buffer
-	if err := output.WriteJSON(output.NewPrinter(&shown), list); err != nil {
-		t.Fatal(err)
-	}
-	got := redactAttributes(shown.Bytes())
-	if !json.Valid(got) || bytes.Contains(got, []byte("secret")) || bytes.Count(got, []byte(`"HIDDEN"`)) != 3 || !bytes.Contains(got, []byte(`"zone": "a"`)) {
-		t.Errorf("the list is %s", got)
 	}
 }

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/ctltest"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -49,17 +51,17 @@ func TestFollowPrintsEachEventOnceAndOutlastsAnOutage(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
 	var lines strings.Builder
-	var a *app
+	var env *ctl.Env
 	beginOutage := func() {
 		c.stop()
-		a.timeout = time.Millisecond
+		env.Timeout = time.Millisecond
 	}
-	streams := stdStreams{
-		in: strings.NewReader(""), out: io.MultiWriter(&lines, &lineWriter{prefix: `{"id":"4"`, after: beginOutage}),
-		err: &lineWriter{prefix: "waiting for metasrv", after: interrupt},
+	streams := ctl.Streams{
+		In: strings.NewReader(""), Out: io.MultiWriter(&lines, &lineWriter{prefix: `{"id":"4"`, after: beginOutage}),
+		Err: &lineWriter{prefix: "waiting for metasrv", after: interrupt},
 	}
-	a = newTestApp(streams)
-	code := a.run(ctx, []string{"events", "--follow", "-o", "json", "--endpoints", c.members[0].addr}, os.Getenv)
+	env = ctltest.NewEnv(streams)
+	code := run(ctx, env, []string{"events", "--follow", "-o", "json", "--endpoints", c.members[0].addr}, os.Getenv)
 	if got := strings.Count(lines.String(), "\n"); code != 0 || got != 4 || ctx.Err() == nil {
 		t.Errorf("exit code %d after these lines, want 0 after four lines and a warning:\n%s", code, &lines)
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv/cmd/metactl/internal/parse"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -53,13 +54,13 @@ func TestParseSince(t *testing.T) {
 		"2h": "2026-01-31T10:00:00Z", "90m": "2026-01-31T10:30:00Z", "7d": "2026-01-24T12:00:00Z", "2026-01-02": "2026-01-02T00:00:00Z",
 		"2026-01-02T03:04": "2026-01-02T03:04:00Z", "2026-01-02 03:04:05Z": "2026-01-02T03:04:05Z", "2026-01-02T03:04:05+02:00": "2026-01-02T01:04:05Z",
 	} {
-		got, err := parseSince(s, now)
+		got, err := parse.Since(s, now)
 		if text := time.UnixMilli(got).UTC().Format(time.RFC3339); err != nil || text != want {
 			t.Errorf("%s is %s, %v; want %s", s, text, err, want)
 		}
 	}
 	for _, s := range []string{"yesterday", "-2h", "d", "5", "2026-13-01"} {
-		if _, err := parseSince(s, now); err == nil || !strings.Contains(err.Error(), "it can be how long ago") {
+		if _, err := parse.Since(s, now); err == nil || !strings.Contains(err.Error(), "it can be how long ago") {
 			t.Errorf("%q is refused with %v", s, err)
 		}
 	}

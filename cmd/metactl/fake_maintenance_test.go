@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/ctltest"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -48,7 +49,8 @@ func (f fakeMaintenance) Quarantine(_ context.Context, r *metasrvpb.QuarantineRe
 	case "1":
 		resp.SilentNodes, resp.NextPageToken = []uint64{2}, "2"
 	default:
-		resp.Unknown = []*metasrvpb.UnknownReplica{{NodeId: 3, RegionId: 1030 << 32, ReplicaId: 8, Reason: "it is kept, because it may be the last copy of rows", Kept: true}}
+		resp.Unknown = []*metasrvpb.UnknownReplica{{NodeId: 3, RegionId: 1030 << 32, ReplicaId: 8,
+			Reason: "it is kept, because it may be the last copy of rows", Kept: true}}
 		if resp.Quarantined {
 			resp.Report = fakeRestoreReport()
 		}
@@ -71,7 +73,8 @@ func fakeRestoreReport() *metasrvpb.RestoreReport {
 			WaitsFor: "a person, because no datanode has its definition", WouldLose: "all rows of 1 region on node 3",
 		},
 		{TableId: 1025, TableName: name("old"), State: metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_DROPPED},
-		{TableId: 1026, TableName: name("mem"), State: metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_ADOPTED, Regions: 4, ChangedRegions: 3, AdoptedReplicas: 1},
+		{TableId: 1026, TableName: name("mem"), State: metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_ADOPTED, Regions: 4,
+			ChangedRegions: 3, AdoptedReplicas: 1},
 		{TableId: 1029, TableName: name("net"), State: metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_ADOPTED, Regions: 1, CreatedLater: true},
 		{TableId: 1027, TableName: name("disk"), State: metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_UNCHANGED, Regions: 1},
 	}}
@@ -121,7 +124,8 @@ func (f fakeMaintenance) ConfigureSessions(
 	_ context.Context, r *metasrvpb.ConfigureSessionsRequest,
 ) (*metasrvpb.ConfigureSessionsResponse, error) {
 	if r.GetTtlMs() < 10_000 {
-		return nil, statusOf(codes.InvalidArgument, metasrv.InvalidArgument("ttl_ms", "sessions can be forgotten from 10s to 168h0m0s after their last use, not %d ms", r.GetTtlMs()))
+		return nil, ctltest.StatusOf(codes.InvalidArgument,
+			metasrv.InvalidArgument("ttl_ms", "sessions can be forgotten from 10s to 168h0m0s after their last use, not %d ms", r.GetTtlMs()))
 	}
 	return &metasrvpb.ConfigureSessionsResponse{}, nil
 }

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/ctltest"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router/partition"
 )
@@ -23,7 +24,8 @@ func fakeProcedures() []*metasrvpb.Procedure {
 			ProcedureId: 8, Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION, RegionId: regionAt(1024, 0), TableName: cpu,
 			NodeId: 2, TargetNodeId: 3, ReplicaId: 11, TargetReplicaId: 21, ParentId: 7, StartedAtMs: fakeCreated,
 			State: metasrvpb.ProcedureState_PROCEDURE_STATE_RUNNING, Step: metasrvpb.ProcedureStep_PROCEDURE_STEP_CATCH_UP,
-			WaitingFor: "the new replica on node 3 to catch up", AgeMs: 12_000, StepAgeMs: 11_000, StepTimeoutMs: 21_589_000, ProgressPermille: 630, ExpectedEndMs: 9_000,
+			WaitingFor: "the new replica on node 3 to catch up", AgeMs: 12_000, StepAgeMs: 11_000, StepTimeoutMs: 21_589_000,
+			ProgressPermille: 630, ExpectedEndMs: 9_000,
 		},
 		{
 			ProcedureId: 5, Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_TRANSFER_LEADER, RegionId: regionAt(1024, 1), TableName: cpu,
@@ -44,7 +46,7 @@ func (m *fakeMember) ListProcedures(_ context.Context, r *metasrvpb.ListProcedur
 	}
 	resp := &metasrvpb.ListProceduresResponse{Header: m.header()}
 	for _, p := range fakeProcedures() {
-		if r.Ended || !hasEnded(p) {
+		if r.Ended || p.State == metasrvpb.ProcedureState_PROCEDURE_STATE_RUNNING || p.State == metasrvpb.ProcedureState_PROCEDURE_STATE_ROLLING_BACK {
 			resp.Procedures = append(resp.Procedures, p)
 		}
 	}
@@ -60,7 +62,8 @@ func (m *fakeMember) GetProcedure(_ context.Context, r *metasrvpb.GetProcedureRe
 			return &metasrvpb.GetProcedureResponse{Header: m.header(), Procedure: p}, nil
 		}
 	}
-	return nil, statusOf(codes.NotFound, metasrv.ErrProcedureNotFound.With("procedure %d is unknown: it never existed, or ended so long ago that it was forgotten", r.ProcedureId))
+	return nil, ctltest.StatusOf(codes.NotFound,
+		metasrv.ErrProcedureNotFound.With("procedure %d is unknown: it never existed, or ended so long ago that it was forgotten", r.ProcedureId))
 }
 
 func (m *fakeMember) CancelProcedure(_ context.Context, r *metasrvpb.CancelProcedureRequest) (*metasrvpb.CancelProcedureResponse, error) {
@@ -80,7 +83,7 @@ func (m *fakeMember) StartProcedure(_ context.Context, r *metasrvpb.StartProcedu
 	switch p := r.Procedure.(type) {
 	case *metasrvpb.StartProcedureRequest_DrainNode:
 		if p.DrainNode.NodeId == 1 {
-			return nil, statusOf(codes.FailedPrecondition, metasrv.ErrProcedureConflict.With(
+			return nil, ctltest.StatusOf(codes.FailedPrecondition, metasrv.ErrProcedureConflict.With(
 				"drain node 1: procedure 9 (remove node 1) is at work there; wait for its end, or end it with: metactl procedure cancel 9"))
 		}
 		resp.Procedure = list[0]
@@ -119,5 +122,6 @@ func (m *fakeMember) GetRegion(_ context.Context, r *metasrvpb.GetRegionRequest)
 			return &metasrvpb.GetRegionResponse{Header: m.header(), Region: info, Procedure: fakeProcedures()[1]}, nil
 		}
 	}
-	return nil, statusOf(codes.NotFound, metasrv.ErrRegionNotFound.With("region %s does not exist: table \"greptime.public.cpu\" has 2 regions", metasrv.RegionID(r.RegionId)))
+	return nil, ctltest.StatusOf(codes.NotFound,
+		metasrv.ErrRegionNotFound.With("region %s does not exist: table \"greptime.public.cpu\" has 2 regions", metasrv.RegionID(r.RegionId)))
 }

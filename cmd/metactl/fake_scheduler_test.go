@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/ctltest"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/capacity"
 )
@@ -31,7 +32,8 @@ func (s *fakeSettings) get() *metasrvpb.SchedulerSettings {
 		s.set = &metasrvpb.SchedulerSettings{
 			Policies: []*metasrvpb.PolicySetting{
 				{Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE, Mode: metasrvpb.PolicyMode_POLICY_MODE_AUTO},
-				{Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF, Mode: metasrvpb.PolicyMode_POLICY_MODE_ADVISE, Reason: "3 of its last 5 changes failed", SetBack: true},
+				{Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF, Mode: metasrvpb.PolicyMode_POLICY_MODE_ADVISE,
+					Reason: "3 of its last 5 changes failed", SetBack: true},
 			},
 			CopiesPerNode: 2, MoveRestMs: 14_400_000, LeaderRestMs: 3_600_000,
 			AddNodeAheadMs: 21_600_000, RemoveNodePastMs: 604_800_000, AddNodeRestMs: 1_800_000, RemoveNodeRestMs: 86_400_000,
@@ -45,9 +47,10 @@ func fakeDecisions() []*metasrvpb.Decision {
 	return []*metasrvpb.Decision{
 		{
 			DecisionId: 12, Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF, Kind: metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER,
-			State: metasrvpb.DecisionState_DECISION_STATE_PROPOSED, RegionId: regionAt(1024, 1), TableName: cpu, FromNodeId: 1, ToNodeId: 2, DecidedAtMs: fakeCreated + 60_000,
-			Reason: "node 1 is used by 93 %; node 2 has a replica of the region and is used by 41 %",
-			Before: &metasrvpb.LoadBalance{FromUtilisation: 0.93, ToUtilisation: 0.41, MeanUtilisation: 0.58, Spread: 0.31},
+			State: metasrvpb.DecisionState_DECISION_STATE_PROPOSED, RegionId: regionAt(1024, 1), TableName: cpu, FromNodeId: 1, ToNodeId: 2,
+			DecidedAtMs: fakeCreated + 60_000,
+			Reason:      "node 1 is used by 93 %; node 2 has a replica of the region and is used by 41 %",
+			Before:      &metasrvpb.LoadBalance{FromUtilisation: 0.93, ToUtilisation: 0.41, MeanUtilisation: 0.58, Spread: 0.31},
 		},
 		{
 			DecisionId: 11, Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE, Kind: metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA,
@@ -111,7 +114,8 @@ func (m fakeScheduler) ConfigureScheduler(_ context.Context, r *metasrvpb.Config
 			}
 		}
 		for _, set := range []struct{ to, value *uint64 }{
-			{&s.CopyBytesPerSecond, change.Limits.CopyBytesPerSecond}, {&s.SplitBytes, change.Limits.SplitBytes}, {&s.MoveRestMs, change.Limits.MoveRestMs}, {&s.LeaderRestMs, change.Limits.LeaderRestMs},
+			{&s.CopyBytesPerSecond, change.Limits.CopyBytesPerSecond}, {&s.SplitBytes, change.Limits.SplitBytes},
+			{&s.MoveRestMs, change.Limits.MoveRestMs}, {&s.LeaderRestMs, change.Limits.LeaderRestMs},
 			{&s.AddNodeAheadMs, change.Limits.AddNodeAheadMs}, {&s.RemoveNodePastMs, change.Limits.RemoveNodePastMs},
 			{&s.AddNodeRestMs, change.Limits.AddNodeRestMs}, {&s.RemoveNodeRestMs, change.Limits.RemoveNodeRestMs},
 		} {
@@ -138,7 +142,7 @@ func (m fakeScheduler) ConfigureScheduler(_ context.Context, r *metasrvpb.Config
 		before := len(s.Rules)
 		s.Rules = slices.DeleteFunc(s.Rules, func(r *metasrvpb.PlacementRule) bool { return r.Name == change.RemoveRule })
 		if len(s.Rules) == before {
-			return nil, statusOf(codes.InvalidArgument, metasrv.ErrInvalidArgument.With("remove_rule is %q, which is no rule", change.RemoveRule))
+			return nil, ctltest.StatusOf(codes.InvalidArgument, metasrv.ErrInvalidArgument.With("remove_rule is %q, which is no rule", change.RemoveRule))
 		}
 	}
 	m.cluster.scheduler.set = s
@@ -162,7 +166,8 @@ func (m fakeScheduler) decision(id uint64) (*metasrvpb.Decision, error) {
 			return d, nil
 		}
 	}
-	return nil, statusOf(codes.NotFound, metasrv.ErrDecisionNotFound.With("decision %d is unknown: it never existed, or ended so long ago that it was forgotten", id))
+	return nil, ctltest.StatusOf(codes.NotFound,
+		metasrv.ErrDecisionNotFound.With("decision %d is unknown: it never existed, or ended so long ago that it was forgotten", id))
 }
 
 func (m fakeScheduler) GetDecision(_ context.Context, r *metasrvpb.GetDecisionRequest) (*metasrvpb.GetDecisionResponse, error) {
@@ -179,7 +184,8 @@ func (m fakeScheduler) ReviewDecision(_ context.Context, r *metasrvpb.ReviewDeci
 		return nil, err
 	}
 	if hasOutcome := d.State == metasrvpb.DecisionState_DECISION_STATE_DONE; hasOutcome {
-		return nil, statusOf(codes.FailedPrecondition, metasrv.ErrDecisionEnded.With("decision %d can't be reviewed any more, because it was executed", d.DecisionId))
+		return nil, ctltest.StatusOf(codes.FailedPrecondition,
+			metasrv.ErrDecisionEnded.With("decision %d can't be reviewed any more, because it was executed", d.DecisionId))
 	}
 	d.State = metasrvpb.DecisionState_DECISION_STATE_REJECTED
 	if r.Approve {
@@ -194,7 +200,7 @@ func (m fakeScheduler) ReportDecision(_ context.Context, r *metasrvpb.ReportDeci
 		return nil, err
 	}
 	if _, err := capacity.ApplyProgressReport(d, r, time.UnixMilli(fakeCreated)); err != nil {
-		return nil, statusOf(codes.InvalidArgument, metasrv.ErrInvalidArgument.With("%v", err))
+		return nil, ctltest.StatusOf(codes.InvalidArgument, metasrv.ErrInvalidArgument.With("%v", err))
 	}
 	return &metasrvpb.ReportDecisionResponse{Header: m.header(), Decision: d}, nil
 }

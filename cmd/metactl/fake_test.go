@@ -9,14 +9,14 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/protoadapt"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/ctltest"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/describe"
 	"github.com/metasrv/metasrv/internal/ports"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -28,7 +28,7 @@ type fakeCluster struct {
 	//
 	//   - healthy, takeover, leaderless
 	//   - slow: healthy, but nobody responds to callers that wait for less than a quarter of
-	//     testTimeout
+	//     ctltest.Timeout
 	//   - broken: healthy, except for the state of the last member
 	//   - lost, unserved: healthy, but some regions can't be written
 	//   - bootstrapping: the members wait for the last initial member
@@ -48,17 +48,6 @@ type fakeCluster struct {
 	// profiling, if not nil, makes the members send files for a debug bundle. Each of them sends to
 	// the channel when it has begun a profile, which doesn't end.
 	profiling chan struct{}
-}
-
-// testTimeout is how long metactl waits for responses in tests. It is so long that the speed of the
-// machine doesn't matter.
-const testTimeout = time.Minute
-
-// newTestApp is like newApp, with testTimeout as the default of all timeouts.
-func newTestApp(s stdStreams) *app {
-	a := newApp(s)
-	a.timeout, a.probeTimeout, a.completionTimeout = testTimeout, testTimeout, testTimeout
-	return a
 }
 
 // shortTimeout is --timeout for a test in which one call hangs, and other calls must be served in
@@ -153,7 +142,7 @@ func (m *fakeMember) stop() {
 func (c *fakeCluster) delay(
 	ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler,
 ) (any, error) {
-	if d, ok := ctx.Deadline(); c.state == "slow" && ok && time.Until(d) < testTimeout/4 {
+	if d, ok := ctx.Deadline(); c.state == "slow" && ok && time.Until(d) < ctltest.Timeout/4 {
 		<-ctx.Done()
 		return nil, status.FromContextError(ctx.Err()).Err()
 	}
@@ -200,22 +189,13 @@ func (m *fakeMember) refuse(h *metasrvpb.RequestHeader) error {
 	case stale || m.leads() && m.cluster.isHealthy():
 		return nil
 	case m.leads() && m.cluster.state == "takeover":
-		return statusOf(codes.Unavailable, metasrv.ErrNotReady.With("the metasrv leader m1 has not taken over yet"))
+		return ctltest.StatusOf(codes.Unavailable, metasrv.ErrNotReady.With("the metasrv leader m1 has not taken over yet"))
 	}
 	detail := &metasrvpb.NotLeader{}
 	if m.cluster.hasLeader() {
 		detail.Leader = m.cluster.members[m.cluster.leads.Load()].pb()
 	}
-	return statusOf(codes.FailedPrecondition, metasrv.ErrNotLeader.With("%s is not the metasrv leader", m.pb().Id), detail)
-}
-
-func statusOf(code codes.Code, e *metasrv.Error, details ...protoadapt.MessageV1) error {
-	details = append(details, &errdetails.ErrorInfo{Reason: e.Reason, Domain: "metasrv"})
-	st, err := status.New(code, e.Message).WithDetails(details...)
-	if err != nil {
-		panic(err)
-	}
-	return st.Err()
+	return ctltest.StatusOf(codes.FailedPrecondition, metasrv.ErrNotLeader.With("%s is not the metasrv leader", m.pb().Id), detail)
 }
 
 func (m *fakeMember) Status(context.Context, *metasrvpb.StatusRequest) (*metasrvpb.StatusResponse, error) {
@@ -317,7 +297,7 @@ func (m *fakeMember) GetNode(_ context.Context, r *metasrvpb.GetNodeRequest) (*m
 			return &metasrvpb.GetNodeResponse{Header: m.header(), Node: n}, nil
 		}
 	}
-	return nil, statusOf(codes.NotFound, metasrv.ErrNodeNotFound.With("node %d is not registered", r.NodeId))
+	return nil, ctltest.StatusOf(codes.NotFound, metasrv.ErrNodeNotFound.With("node %d is not registered", r.NodeId))
 }
 
 func (m *fakeMember) ListRegions(
@@ -405,7 +385,7 @@ func (m *fakeMember) GetCatalog(
 		return nil, err
 	}
 	if r.CatalogName != fakeCatalog.Name {
-		return nil, statusOf(codes.NotFound, metasrv.ErrCatalogNotFound.With("catalog %q does not exist", r.CatalogName))
+		return nil, ctltest.StatusOf(codes.NotFound, metasrv.ErrCatalogNotFound.With("catalog %q does not exist", r.CatalogName))
 	}
 	return &metasrvpb.GetCatalogResponse{Header: m.header(), Catalog: fakeCatalog}, nil
 }
@@ -426,7 +406,7 @@ func (m *fakeMember) GetSchema(
 		return nil, err
 	}
 	if r.CatalogName != fakeSchema.CatalogName || r.SchemaName != fakeSchema.SchemaName {
-		return nil, statusOf(codes.NotFound,
+		return nil, ctltest.StatusOf(codes.NotFound,
 			metasrv.ErrSchemaNotFound.With("schema %s.%s does not exist", r.CatalogName, r.SchemaName))
 	}
 	return &metasrvpb.GetSchemaResponse{Header: m.header(), Schema: fakeSchema}, nil
@@ -479,13 +459,13 @@ func (m *fakeMember) Delete(_ context.Context, r *metasrvpb.DeleteRequest) (*met
 	if r.Header.GetRequestId() == nil {
 		return nil, status.Error(codes.InvalidArgument, "a drop without a request id could be executed twice")
 	}
-	m.cluster.dropped = append(m.cluster.dropped, tableName(r.TableName))
+	m.cluster.dropped = append(m.cluster.dropped, describe.TableName(r.TableName))
 	return m.route(t), nil
 }
 
 func (m *fakeMember) route(t *metasrvpb.Table) *metasrvpb.RouteResponse {
 	route := &metasrvpb.TableRoute{Table: t, RouteVersion: 5}
-	for i := range regionCount(t.PartitionRule) {
+	for i := range describe.RegionCount(t.PartitionRule) {
 		route.RegionRoutes = append(route.RegionRoutes, &metasrvpb.RegionRoute{
 			Region:          &metasrvpb.Region{Id: regionAt(t.Id, i), PartitionNumber: uint32(i)},
 			LeaderPeerIndex: i % 2, FollowerPeerIndexes: []uint64{(i + 1) % 2},
@@ -500,9 +480,9 @@ func (m *fakeMember) route(t *metasrvpb.Table) *metasrvpb.RouteResponse {
 
 func findTable(name *metasrvpb.TableName) (*metasrvpb.Table, error) {
 	for _, t := range fakeTables() {
-		if tableName(t.TableName) == tableName(name) {
+		if describe.TableName(t.TableName) == describe.TableName(name) {
 			return t, nil
 		}
 	}
-	return nil, statusOf(codes.NotFound, metasrv.ErrTableNotFound.With("table %s does not exist", tableName(name)))
+	return nil, ctltest.StatusOf(codes.NotFound, metasrv.ErrTableNotFound.With("table %s does not exist", describe.TableName(name)))
 }

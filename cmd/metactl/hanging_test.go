@@ -9,6 +9,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/metasrv/metasrv/cmd/metactl/internal/ctltest"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/probe"
 	"github.com/metasrv/metasrv/internal/devtools/suite"
 )
 
@@ -60,15 +62,16 @@ func TestOneMemberHangs(t *testing.T) {
 func TestMembersBehindTunnels(t *testing.T) {
 	c := startCluster(t, "healthy")
 	defer c.stop()
-	a := newTestApp(stdStreams{})
-	a.dialOptions = []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}
+	p := probe.Prober{Connect: func(endpoint string) (*grpc.ClientConn, error) {
+		return grpc.NewClient("passthrough:///"+endpoint, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
+	}}
 	for _, m := range c.members {
-		a.endpoints = append(a.endpoints, m.addr)
+		p.Endpoints = append(p.Endpoints, m.addr)
 		m.addr = listenOnly(t).Addr().String()
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), ctltest.Timeout)
 	defer cancel()
-	results := a.probeCluster(ctx).results
+	results := p.Cluster(ctx).Results
 	if ctx.Err() != nil {
 		t.Error("the members were asked until the time was up")
 	}
@@ -76,8 +79,8 @@ func TestMembersBehindTunnels(t *testing.T) {
 		t.Errorf("%d results", len(results))
 	}
 	for i, response := range results {
-		if response.err != nil || response.endpoint != a.endpoints[i] {
-			t.Errorf("%s: %v", response.endpoint, response.err)
+		if response.Err != nil || response.Endpoint != p.Endpoints[i] {
+			t.Errorf("%s: %v", response.Endpoint, response.Err)
 		}
 	}
 }

@@ -4,6 +4,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/metasrv/metasrv/cmd/metactl/internal/failure"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/probe"
 )
 
 // byName replaces the IP address in the addresses of a fake cluster by the host name localhost.
@@ -22,10 +25,10 @@ func TestMemberIsKnownByItsHostName(t *testing.T) {
 	endpoints := c.byName()
 	c.members[1].stop()
 	out, says, code := runApp(t, "status", "--endpoints", strings.Join(endpoints, ","))
-	if code != exitDegraded || strings.Count(out, "no response") != 1 || strings.Count(says, "\n") != 1 {
+	if code != failure.ExitDegraded || strings.Count(out, "no response") != 1 || strings.Count(says, "\n") != 1 {
 		t.Errorf("exit code %d, prints\n%s\nsays\n%s", code, out, says)
 	}
-	if want := endpoints[1] + " does not respond: " + msgConnectionRefused + ". Start member m2 on its machine"; !strings.Contains(says, want) {
+	if want := endpoints[1] + " does not respond: " + probe.MsgConnectionRefused + ". Start member m2 on its machine"; !strings.Contains(says, want) {
 		t.Errorf("says %q, want %q", says, want)
 	}
 }
@@ -37,9 +40,10 @@ func TestEndpointAtAnotherPort(t *testing.T) {
 	defer c.stop()
 	other := startOtherPort(t)
 	_, says, code := runApp(t, "status", "--endpoints", strings.Join(slices.Concat(c.byName(), []string{other}), ","))
-	want := "metactl: " + other + " " + msgNoGRPC + " No member of the cluster has this address. If the member was just added, start it. If it was removed or has moved, correct --endpoints or METACTL_ENDPOINTS: " +
+	want := "metactl: " + other + " " + probe.MsgNoGRPC +
+		" No member of the cluster has this address. If the member was just added, start it. If it was removed or has moved, correct --endpoints or METACTL_ENDPOINTS: " +
 		"metactl status --endpoints " + strings.Join(c.byName(), ",") + "\n"
-	if code != exitDegraded || says != want {
+	if code != failure.ExitDegraded || says != want {
 		t.Errorf("exit code %d, says %q, want %q", code, says, want)
 	}
 }

@@ -6,6 +6,10 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/ctltest"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/failure"
 )
 
 // lineWriter calls after whenever a line that begins with prefix was written.
@@ -29,7 +33,7 @@ func TestInterruptedWaitNamesTheProcedure(t *testing.T) {
 		ctx, interrupt := context.WithCancel(t.Context())
 		var says bytes.Buffer
 		out := &lineWriter{prefix: "procedure 7: move", after: interrupt}
-		code := newTestApp(stdStreams{in: strings.NewReader(""), out: out, err: &says}).run(ctx,
+		code := run(ctx, ctltest.NewEnv(ctl.Streams{In: strings.NewReader(""), Out: out, Err: &says}),
 			append(strings.Fields(command), "--endpoints", c.members[0].addr), os.Getenv)
 		interrupt()
 		if code != 130 {
@@ -49,9 +53,9 @@ func TestLostWaitNamesTheProcedure(t *testing.T) {
 	defer c.stop()
 	var says bytes.Buffer
 	out := &lineWriter{prefix: "procedure 7: move", after: c.stop}
-	code := newTestApp(stdStreams{in: strings.NewReader(""), out: out, err: &says}).run(t.Context(),
+	code := run(t.Context(), ctltest.NewEnv(ctl.Streams{In: strings.NewReader(""), Out: out, Err: &says}),
 		[]string{"procedure", "get", "7", "--wait", "--endpoints", c.members[0].addr}, os.Getenv)
-	if code != exitFailed || !strings.Contains(says.String(), "no metasrv responded") || !strings.Contains(says.String(), "Procedure 7 goes on") {
+	if code != failure.ExitFailed || !strings.Contains(says.String(), "no metasrv responded") || !strings.Contains(says.String(), "Procedure 7 goes on") {
 		t.Errorf("exit code %d, says %q", code, says.String())
 	}
 }

@@ -18,17 +18,18 @@ import (
 	"golang.org/x/term"
 
 	"github.com/metasrv/metasrv/cmd/internal/cli"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
 	"github.com/metasrv/metasrv/internal/tracing"
 )
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	a := newApp(stdStreams{
-		in: os.Stdin, out: os.Stdout, err: os.Stderr, interactive: isatty.IsTerminal(os.Stdin.Fd()), terminalSize: terminalSize,
-		errRedirected: !isatty.IsTerminal(os.Stderr.Fd()),
+	env := ctl.NewEnv(ctl.Streams{
+		In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Interactive: isatty.IsTerminal(os.Stdin.Fd()), TerminalSize: terminalSize,
+		ErrRedirected: !isatty.IsTerminal(os.Stderr.Fd()),
 	})
-	a.environ = os.Environ()
-	a.color = os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "" && os.Getenv("TERM") != "dumb"
+	env.Environ = os.Environ()
+	env.Color = os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "" && os.Getenv("TERM") != "dumb"
 	// Export traces if the OTEL_* environment variables configure an exporter.
 	spans := tracing.Open(ctx, tracing.Config{
 		Service: "metactl", Version: cli.Version(), Console: os.Stderr, Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
@@ -36,7 +37,7 @@ func main() {
 	if spans != nil {
 		otel.SetTracerProvider(spans)
 	}
-	code := a.run(ctx, os.Args[1:], os.Getenv)
+	code := run(ctx, env, os.Args[1:], os.Getenv)
 	stop()
 	if spans != nil {
 		spans.Close()
@@ -44,7 +45,7 @@ func main() {
 	os.Exit(code)
 }
 
-// terminalSize returns the terminal size, or false if standard output is not a terminal. A
+// TerminalSize returns the terminal size, or false if standard output is not a terminal. A
 // pseudo-terminal without a size has 100 columns and the height 0.
 func terminalSize() (width, height int, terminal bool) {
 	width, height, err := term.GetSize(int(os.Stdout.Fd()))

@@ -3,7 +3,6 @@ package main
 import (
 	"bytes"
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -20,6 +19,10 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/ctltest"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/failure"
 )
 
 var update = flag.Bool("update", false, "write the transcripts under testdata and docs/metactl.md anew")
@@ -66,6 +69,9 @@ func TestTranscripts(t *testing.T) {
 		},
 	})
 }
+
+// noVariables is the getenv of an empty environment.
+func noVariables(string) string { return "" }
 
 type scriptEnvKey struct{}
 
@@ -137,19 +143,19 @@ func (s *scriptEnv) stop() {
 
 func (s *scriptEnv) metactl(ts *testscript.TestScript, neg bool, args []string) {
 	var out, errOut bytes.Buffer
-	st := stdStreams{in: strings.NewReader(""), out: &out, err: &errOut}
+	st := ctl.Streams{In: strings.NewReader(""), Out: &out, Err: &errOut}
 	if s.input != nil {
-		st.in, st.interactive = io.MultiReader(append(s.meanwhile, strings.NewReader(*s.input+"\n"))...), true
+		st.In, st.Interactive = io.MultiReader(append(s.meanwhile, strings.NewReader(*s.input+"\n"))...), true
 		s.input, s.meanwhile = nil, nil
 	}
 	if width, err := strconv.Atoi(ts.Getenv("COLUMNS")); err == nil {
-		st.terminalSize = func() (int, int, bool) { return width, 25, true }
+		st.TerminalSize = func() (int, int, bool) { return width, 25, true }
 	}
-	a := newTestApp(st)
+	env := ctltest.NewEnv(st)
 	if s.cluster == nil && s.createTable == nil {
-		a.timeout = defaultTimeout // the help shows it
+		env.Timeout = ctl.DefaultTimeout // the help shows it
 	}
-	code := a.run(context.Background(), args, ts.Getenv)
+	code := run(context.Background(), env, args, ts.Getenv)
 	fmt.Fprint(ts.Stdout(), hideCheckTimes(s.hideAddresses(out.String())))
 	fmt.Fprint(ts.Stderr(), s.hideAddresses(errOut.String()))
 	if code != 0 {
@@ -186,7 +192,7 @@ func TestHungMember(t *testing.T) {
 	const timeout = 200 * time.Millisecond
 	c := startCluster(t, "healthy", grpc.ChainUnaryInterceptor(
 		func(ctx context.Context, _ any, call *grpc.UnaryServerInfo, _ grpc.UnaryHandler) (any, error) {
-			if end, limited := ctx.Deadline(); !limited || time.Until(end) > max(timeout, defaultProbeTimeout) {
+			if end, limited := ctx.Deadline(); !limited || time.Until(end) > max(timeout, ctl.DefaultProbeTimeout) {
 				t.Errorf("%s may wait until %v", call.FullMethod, end)
 				return nil, status.Error(codes.Internal, "the call may wait too long")
 			}
@@ -199,9 +205,9 @@ func TestHungMember(t *testing.T) {
 			t.Run(when+" of "+command, func(t *testing.T) {
 				t.Parallel()
 				var errOut bytes.Buffer
-				code := newApp(stdStreams{in: strings.NewReader(""), out: io.Discard, err: &errOut}).run(t.Context(),
+				code := run(t.Context(), ctl.NewEnv(ctl.Streams{In: strings.NewReader(""), Out: io.Discard, Err: &errOut}),
 					append(strings.Fields(command), "--timeout", timeout.String(), "--endpoints", endpoint), os.Getenv)
-				if code != exitFailed || !strings.Contains(errOut.String(), "no response in time") {
+				if code != failure.ExitFailed || !strings.Contains(errOut.String(), "no response in time") {
 					t.Errorf("exit code %d, says %q", code, errOut.String())
 				}
 			})
@@ -219,13 +225,14 @@ func TestMisspeltVariables(t *testing.T) {
 		{[]string{"METASRV_ENDPOINT=10.0.0.1:3002"}, "metactl: warning: METASRV_ENDPOINT has no effect; did you mean METASRV_ENDPOINTS?\n"},
 		{[]string{"METACTL_ENDPOINT=10.0.0.1:3002"}, "metactl: warning: METACTL_ENDPOINT has no effect; did you mean METACTL_ENDPOINTS?\n"},
 		{[]string{"METASRV_ENDPOINT=10.0.0.1:3002", "METACTL_ENDPOINTS=10.0.0.2:3002"}, ""},
-		{[]string{"METACTL_TOKENFILE=/t", "METACTL_ENDPOINTS=10.0.0.2:3002"}, "metactl: warning: METACTL_TOKENFILE has no effect; did you mean METACTL_TOKEN_FILE?\n"},
+		{[]string{"METACTL_TOKENFILE=/t", "METACTL_ENDPOINTS=10.0.0.2:3002"},
+			"metactl: warning: METACTL_TOKENFILE has no effect; did you mean METACTL_TOKEN_FILE?\n"},
 		{[]string{"METACTL_CA_CERT=/ca"}, "metactl: warning: METACTL_CA_CERT has no effect; did you mean METACTL_CACERT?\n"},
 		{[]string{"METASRV_DATA_DIR=/d", "METASRV_SERVICE_HOST=10.0.0.1"}, ""},
 	} {
 		var errOut bytes.Buffer
-		a := newTestApp(stdStreams{out: io.Discard, err: &errOut})
-		a.environ = test.environ
+		env := ctltest.NewEnv(ctl.Streams{Out: io.Discard, Err: &errOut})
+		env.Environ = test.environ
 		getenv := func(name string) string {
 			for _, v := range test.environ {
 				if value, is := strings.CutPrefix(v, name+"="); is {
@@ -234,53 +241,8 @@ func TestMisspeltVariables(t *testing.T) {
 			}
 			return ""
 		}
-		if code := a.run(t.Context(), []string{"version"}, getenv); code != 0 || errOut.String() != test.want {
+		if code := run(t.Context(), env, []string{"version"}, getenv); code != 0 || errOut.String() != test.want {
 			t.Errorf("%v: exit code %d, says %q, want %q", test.environ, code, errOut.String(), test.want)
 		}
-	}
-}
-
-// The advice to run "metasrv dev" doesn't help if a metasrv runs but is slow.
-func TestStartIsAdvisedOnlyWhereNothingListens(t *testing.T) {
-	for _, test := range []struct {
-		name   string
-		err    error
-		advise bool
-	}{
-		{"refused", errors.New("dial tcp 127.0.0.1:3002: connect: connection refused"), true},
-		{"no response in time", context.DeadlineExceeded, false},
-		{"no metasrv", status.Error(codes.Unimplemented, "unknown service"), false},
-	} {
-		t.Run(test.name, func(t *testing.T) {
-			text := string(explainUnreachable([]probeResult{{endpoint: defaultEndpoint, err: test.err}}))
-			if got := strings.Contains(text, "metasrv dev"); got != test.advise {
-				t.Errorf("says %q", text)
-			}
-		})
-	}
-}
-
-// overdueContext has passed its deadline, but is not done yet, as on a busy machine.
-type overdueContext struct{ context.Context }
-
-func (overdueContext) Deadline() (time.Time, bool) { return time.Unix(1, 0), true }
-
-// If the time is up, dialAny must say so, and not that the endpoints are unreachable.
-func TestTimeoutIsNotReportedAsRefusal(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	ended, cancel := context.WithTimeout(t.Context(), 0)
-	defer cancel()
-	if err := dialAny(ended, []string{l.Addr().String()}); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("without time: %v", err)
-	}
-	if err := dialAny(overdueContext{t.Context()}, []string{l.Addr().String()}); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("before the timer of the context has fired: %v", err)
-	}
-	if err := dialAny(t.Context(), []string{"127.0.0.1:1", l.Addr().String()}); err != nil {
-		t.Errorf("one of two listens: %v", err)
 	}
 }

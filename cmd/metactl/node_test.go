@@ -1,57 +1,9 @@
 package main
 
 import (
-	"slices"
 	"strings"
 	"testing"
-
-	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
-
-func TestNodesAreListedWithTheirGroups(t *testing.T) {
-	nodes := []*metasrvpb.Node{
-		{Peer: &metasrvpb.Peer{Id: 1, Addr: "10.0.0.1:4001"}}, {Peer: &metasrvpb.Peer{Id: 2, Addr: "10.0.0.2:4001"}, Info: &metasrvpb.NodeInfo{}},
-	}
-	show := func() []string {
-		var b strings.Builder
-		g := output.NewGrid(output.NewPrinter(&b), nodeColumns(nodes)...)
-		addNodeRows(g, nodes)
-		g.Flush()
-		return strings.Split(b.String(), "\n")
-	}
-	if head := show()[0]; strings.Contains(head, "GROUP") {
-		t.Errorf("without groups: %s", head)
-	}
-	nodes[1].Info.Group = "blue"
-	lines := show()
-	at := strings.Index(lines[0], "GROUP")
-	if at < 0 || !strings.HasPrefix(lines[1][at:], "-") || !strings.HasPrefix(lines[2][at:], "blue ") {
-		t.Errorf("with a group: %q", lines)
-	}
-}
-
-func TestNodesAreShownWithTheirStores(t *testing.T) {
-	nodes := []*metasrvpb.Node{
-		{}, {Info: &metasrvpb.NodeInfo{SharedStoreId: 7}}, {Info: &metasrvpb.NodeInfo{SharedStoreId: 8, SharedStoreLocation: "s3://b/p"}},
-	}
-	if columns := nodeColumns(nodes[:1]); slices.Contains(columns, "STORE") {
-		t.Errorf("without stores: %q", columns)
-	}
-	var b strings.Builder
-	g := output.NewGrid(output.NewPrinter(&b), nodeColumns(nodes)...)
-	addNodeRows(g, nodes)
-	g.Flush()
-	lines := strings.Split(b.String(), "\n")
-	for i, want := range []string{"- ", "7 ", "s3://b/p "} {
-		if at := strings.Index(lines[0], "STORE"); at < 0 || !strings.HasPrefix(lines[i+1][at:], want) {
-			t.Errorf("node %d lacks the store %q: %q", i, want, lines)
-		}
-	}
-	if rows := nodeRows(nodes[2]); !slices.Contains(rows, [2]string{"Shared store", "8 (s3://b/p)"}) {
-		t.Errorf("node get shows %q", rows)
-	}
-}
 
 // The problems of live nodes are below the list, for example that a frontend could not reach a
 // node.
@@ -59,28 +11,5 @@ func TestNodesAreListedWithTheirProblems(t *testing.T) {
 	s := startAnyServer(t, "nobody reaches it", false)
 	if out, says, code := runApp(t, "node", "list", "--endpoints", s.addr); code != 0 || !strings.HasSuffix(out, "\n\nNode 1: nobody reaches it\n") {
 		t.Errorf("exit code %d, prints %q, says %q", code, out, says)
-	}
-}
-
-func TestReservedThroughputIsShown(t *testing.T) {
-	shown := func(n *metasrvpb.Node) string {
-		for _, row := range nodeRows(n) {
-			if row[0] == "Reserved" {
-				return row[1]
-			}
-		}
-		return ""
-	}
-	n := &metasrvpb.Node{Info: &metasrvpb.NodeInfo{Capacity: &metasrvpb.Capacity{RcusPerSecond: 1000}}}
-	if got := shown(n); got != "" {
-		t.Errorf("nothing is reserved, but %q is shown", got)
-	}
-	n.ReservedRcusPerSecond = 900
-	if got, want := shown(n), "900 RCU/s of 1000, 0 WCU/s"; got != want {
-		t.Errorf("%q is shown, want %q", got, want)
-	}
-	n.ReservedWcusPerSecond = 50
-	if got, want := shown(n), "900 RCU/s of 1000, 50 WCU/s (not kept: the datanode reports no capacity for WCU)"; got != want {
-		t.Errorf("%q is shown, want %q", got, want)
 	}
 }

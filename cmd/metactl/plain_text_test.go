@@ -15,6 +15,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/ctltest"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/failure"
 )
 
 // controlChars has characters that control a terminal instead of being shown.
@@ -59,7 +62,7 @@ func (s *anyServer) respond(_ any, stream grpc.ServerStream) error {
 		return err
 	}
 	if s.fails && called.Name() != "Status" && called.Name() != "OpenSession" {
-		return statusOf(codes.InvalidArgument, metasrv.InvalidArgument("name", "%s", s.text))
+		return ctltest.StatusOf(codes.InvalidArgument, metasrv.InvalidArgument("name", "%s", s.text))
 	}
 	resp := message(called.Output())
 	s.fill(resp, 0)
@@ -190,13 +193,13 @@ func TestTextFromTheClusterIsPlain(t *testing.T) {
 func onTerminal(t *testing.T, s *anyServer, path string, args []string) string {
 	t.Helper()
 	var out bytes.Buffer
-	a := newTestApp(stdStreams{in: strings.NewReader(""), out: &out, err: &out, terminalSize: func() (int, int, bool) { return 1000, 25, true }})
+	env := ctltest.NewEnv(ctl.Streams{In: strings.NewReader(""), Out: &out, Err: &out, TerminalSize: func() (int, int, bool) { return 1000, 25, true }})
 	args = slices.Concat(strings.Fields(path), args, []string{"--endpoints", s.addr})
 	if i := slices.Index(args, textPlaceholder); i >= 0 {
 		args[i] = s.text
 	}
 	mayFail := s.fails || slices.Contains([]string{"hash", "status", "region recover", "region verify"}, path) // their responses name problems
-	if code := a.run(t.Context(), args, func(string) string { return "" }); code == exitUsage || code != 0 && !mayFail {
+	if code := run(t.Context(), env, args, noVariables); code == failure.ExitUsage || code != 0 && !mayFail {
 		t.Errorf("metactl %s ends with %d:\n%s", path, code, out.String())
 	}
 	return out.String()
@@ -223,8 +226,9 @@ func commandPaths(cmd *cobra.Command) []string {
 func TestStoredBytesReachPrograms(t *testing.T) {
 	s := startAnyServer(t, controlChars, false)
 	var out bytes.Buffer
-	a := newTestApp(stdStreams{in: strings.NewReader(""), out: &out, err: &out})
-	if code := a.run(t.Context(), []string{"kv", "get", "k", "--print-value-only", "--endpoints", s.addr}, func(string) string { return "" }); code != 0 || out.String() != controlChars+"\n" {
+	env := ctltest.NewEnv(ctl.Streams{In: strings.NewReader(""), Out: &out, Err: &out})
+	if code := run(t.Context(), env, []string{"kv", "get", "k", "--print-value-only", "--endpoints", s.addr},
+		noVariables); code != 0 || out.String() != controlChars+"\n" {
 		t.Errorf("it ends with %d and writes %q", code, out.String())
 	}
 }

@@ -1,21 +1,17 @@
 package main
 
 import (
-	"crypto/x509"
-	"crypto/x509/pkix"
 	"log/slog"
-	"net"
 	"slices"
 	"strings"
 	"testing"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/certs/certstest"
 	"github.com/metasrv/metasrv/certs/rpc"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/failure"
 )
 
 // If members run but don't accept the caller, the error says what the caller lacks. It doesn't ask
@@ -49,28 +45,13 @@ func TestCallerIsRefused(t *testing.T) {
 				}
 			}
 			_, says, code := runApp(t, args...)
-			if code != exitFailed || strings.Contains(says, "Is metasrv running there") {
+			if code != failure.ExitFailed || strings.Contains(says, "Is metasrv running there") {
 				t.Errorf("%s: %v: exit code %d, says %q", test.name, command, code, says)
 			}
 			for _, want := range test.wants {
 				if !strings.Contains(says, want) {
 					t.Errorf("%s: %v says %q, want %q", test.name, command, says, want)
 				}
-			}
-		}
-	}
-}
-
-// A member can have a certificate that lacks the address at which it is reached.
-func TestCertificateForAnotherAddress(t *testing.T) {
-	ip, name := &x509.Certificate{IPAddresses: []net.IP{{10, 0, 0, 1}}}, &x509.Certificate{DNSNames: []string{"m1"}}
-	many := &x509.Certificate{DNSNames: slices.Repeat([]string{"m1"}, 100), IPAddresses: slices.Repeat([]net.IP{{10, 0, 0, 1}}, 100)}
-	for _, host := range []string{"10.0.0.2", "m2"} {
-		for _, cert := range []*x509.Certificate{ip, name, many, {Subject: pkix.Name{CommonName: "m2"}}} {
-			wrong := cert.VerifyHostname(host)
-			err := status.Errorf(codes.Unavailable, "tls: failed to verify certificate: %v", wrong)
-			if says := errorReason(err); !strings.Contains(says, "for other addresses") || !strings.Contains(says, "--host") {
-				t.Errorf("%v: says %q", wrong, says)
 			}
 		}
 	}

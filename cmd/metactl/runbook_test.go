@@ -19,14 +19,14 @@ func TestCommandsInRunbooks(t *testing.T) {
 		t.Fatal("docs/alerts.md has no commands")
 	}
 	for _, found := range commands {
-		if err := checkCommand(found[1]); err != nil {
+		if err := checkCommandLine(found[1]); err != nil {
 			t.Errorf("metactl %s: %v", found[1], err)
 		}
 	}
 }
 
-// checkCommand returns an error if metactl has no command with such flags and arguments.
-func checkCommand(line string) error {
+// checkCommandLine returns an error if metactl has no command with such flags and arguments.
+func checkCommandLine(line string) error {
 	root := newRoot()
 	cmd, rest, err := root.Find(strings.Fields(line))
 	if err != nil {

@@ -79,37 +79,40 @@ func exampleProblems() map[string][]health.Problem {
 		"EndpointUnreachable":   {health.EndpointUnreachable("10.0.0.3:3002", silent)},
 		"ClusterIDMismatch":     {health.ClusterIDMismatch("10.0.0.1:3002", 77, "10.0.0.2:3002", 5)},
 		"ClusterIncarnationMismatch": {
-			health.ClusterIncarnationMismatch(77, health.EndpointIncarnation{Endpoint: "10.0.0.1:3002"}, health.EndpointIncarnation{Endpoint: "10.0.0.2:3002", ID: 9, Generation: 1}),
-			health.ClusterIncarnationMismatch(77, health.EndpointIncarnation{Endpoint: "10.0.0.1:3002", ID: 8}, health.EndpointIncarnation{Endpoint: "10.0.0.2:3002", ID: 9}),
+			health.ClusterIncarnationMismatch(77, health.EndpointIncarnation{Endpoint: "10.0.0.1:3002"},
+				health.EndpointIncarnation{Endpoint: "10.0.0.2:3002", ID: 9, Generation: 1}),
+			health.ClusterIncarnationMismatch(77, health.EndpointIncarnation{Endpoint: "10.0.0.1:3002", ID: 8},
+				health.EndpointIncarnation{Endpoint: "10.0.0.2:3002", ID: 9}),
 		},
-		"LeaderLacksCommittedEntries": {health.LeaderLacksCommittedEntries("m1", errors.New("member m1 has committed entries that the other members have lost"))},
-		"DuplicateMember":             {health.DuplicateMember("m1", "at 10.0.0.1:3002 and at 10.0.0.2:3002")},
-		"UnreachableFromNodes":        {health.UnreachableFromNodes("m1", "10.0.0.1:3002", []uint64{4, 5})},
-		"ClientPortHangs":             {health.ClientPortHangs("m3", silent, true), health.ClientPortHangs("m3", silent, false)},
-		"WrongMemberAtAddress":        {health.WrongMemberAtAddress("m1", "10.0.0.1:3002", "m2", 5)},
-		"OpenFileLimitReached":        {health.OpenFileLimitReached("m1", 784, 1024)},
-		"ConnectionLimitReached":      {health.ConnectionLimitReached("m1", 100)},
-		"ForwardingFails":             {health.ForwardingFails("m1", "m2", "10.0.0.2:3002", "connection refused")},
-		"DiskSlow":                    {health.DiskSlow("m1", time.Second)},
-		"MembersOnLoopback":           {health.MembersOnLoopback([]string{"m1", "m2"}, "127.0.0.1:3002")},
-		"MembersMissing":              {health.MembersMissing(2, []string{"m2", "m3"}, true, false), health.MembersMissing(1, []string{"m2"}, true, true)},
-		"PurgesBlocked":               {health.PurgesBlocked(2, errors.New("table 1024: access denied"))},
-		"StoreNotListed":              {health.StoreNotListed("any datanode that reaches shared store 7")},
-		"PromotionPending":            {health.PromotionPending("m4")},
-		"NodeBreaksProtocol":          {health.NodeBreaksProtocol(1, "its report of region 1024/0 lacks role", 2)},
-		"NewerThanRestore":            {health.NewerThanRestore(1, 1024<<32)},
-		"LastCopyKept":                {health.LastCopyKept(1, 1024<<32, 1024<<32+1).OnMoreNodes(1)},
-		"NodeDiskFull":                {health.NodeDiskFull(1)},
-		"FrontendsDown":               {health.FrontendsDown([]string{"101"})},
-		"TableDropsAwaitDisk":         {health.TableDropsAwaitDisk(2, 1)},
-		"ClockOffset":                 {health.ClockOffset(1, -time.Hour)},
-		"RollbackFoldersExist":        {health.RollbackFoldersExist([]string{"1", "2"}, 3)},
-		"ExpiryFails":                 {health.ExpiryFails(1, "disk I/O error")},
-		"RuleLeftBehind":              {health.RuleLeftBehind("eu", "--require zone=eu", former, current)},
-		"ExclusionLeftBehind":         {health.ExclusionLeftBehind(former, current)},
-		"SchemaNotApplied":            {health.SchemaNotApplied(1, 1024<<32, "too many columns", 2)},
-		"NodesShareAddress":           {health.NodesShareAddress([]metasrv.NodeID{1, 2}, "10.0.0.4:4001")},
-		"UnreachableFromClients":      {health.UnreachableFromClients("m1", "10.0.0.1:3002")},
+		"LeaderLacksCommittedEntries": {health.LeaderLacksCommittedEntries("m1",
+			errors.New("member m1 has committed entries that the other members have lost"))},
+		"DuplicateMember":        {health.DuplicateMember("m1", "at 10.0.0.1:3002 and at 10.0.0.2:3002")},
+		"UnreachableFromNodes":   {health.UnreachableFromNodes("m1", "10.0.0.1:3002", []uint64{4, 5})},
+		"ClientPortHangs":        {health.ClientPortHangs("m3", silent, true), health.ClientPortHangs("m3", silent, false)},
+		"WrongMemberAtAddress":   {health.WrongMemberAtAddress("m1", "10.0.0.1:3002", "m2", 5)},
+		"OpenFileLimitReached":   {health.OpenFileLimitReached("m1", 784, 1024)},
+		"ConnectionLimitReached": {health.ConnectionLimitReached("m1", 100)},
+		"ForwardingFails":        {health.ForwardingFails("m1", "m2", "10.0.0.2:3002", "connection refused")},
+		"DiskSlow":               {health.DiskSlow("m1", time.Second)},
+		"MembersOnLoopback":      {health.MembersOnLoopback([]string{"m1", "m2"}, "127.0.0.1:3002")},
+		"MembersMissing":         {health.MembersMissing(2, []string{"m2", "m3"}, true, false), health.MembersMissing(1, []string{"m2"}, true, true)},
+		"PurgesBlocked":          {health.PurgesBlocked(2, errors.New("table 1024: access denied"))},
+		"StoreNotListed":         {health.StoreNotListed("any datanode that reaches shared store 7")},
+		"PromotionPending":       {health.PromotionPending("m4")},
+		"NodeBreaksProtocol":     {health.NodeBreaksProtocol(1, "its report of region 1024/0 lacks role", 2)},
+		"NewerThanRestore":       {health.NewerThanRestore(1, 1024<<32)},
+		"LastCopyKept":           {health.LastCopyKept(1, 1024<<32, 1024<<32+1).OnMoreNodes(1)},
+		"NodeDiskFull":           {health.NodeDiskFull(1)},
+		"FrontendsDown":          {health.FrontendsDown([]string{"101"})},
+		"TableDropsAwaitDisk":    {health.TableDropsAwaitDisk(2, 1)},
+		"ClockOffset":            {health.ClockOffset(1, -time.Hour)},
+		"RollbackFoldersExist":   {health.RollbackFoldersExist([]string{"1", "2"}, 3)},
+		"ExpiryFails":            {health.ExpiryFails(1, "disk I/O error")},
+		"RuleLeftBehind":         {health.RuleLeftBehind("eu", "--require zone=eu", former, current)},
+		"ExclusionLeftBehind":    {health.ExclusionLeftBehind(former, current)},
+		"SchemaNotApplied":       {health.SchemaNotApplied(1, 1024<<32, "too many columns", 2)},
+		"NodesShareAddress":      {health.NodesShareAddress([]metasrv.NodeID{1, 2}, "10.0.0.4:4001")},
+		"UnreachableFromClients": {health.UnreachableFromClients("m1", "10.0.0.1:3002")},
 		"ImplausibleNodeStats": {
 			health.ImplausibleNodeStats(1, "4294967290 WCUs in 1s", 2),
 		},
@@ -117,8 +120,9 @@ func exampleProblems() map[string][]health.Problem {
 			health.WrongNodeAtAddress(1, "10.0.0.4:4001", true, 101, "node 7 has this address", 0),
 			health.WrongNodeAtAddress(1, "10.0.0.4:4001", false, 101, "node 7 has this address", 2),
 		},
-		"HeartbeatsSlowedDown":         {health.HeartbeatsSlowedDown(2*time.Second, 10*time.Second)},
-		"LeaderBehind":                 {health.LeaderBehind(time.Second, time.Second, 3*time.Second, true), health.LeaderBehind(time.Second, time.Second, 3*time.Second, false)},
+		"HeartbeatsSlowedDown": {health.HeartbeatsSlowedDown(2*time.Second, 10*time.Second)},
+		"LeaderBehind": {health.LeaderBehind(time.Second, time.Second, 3*time.Second, true),
+			health.LeaderBehind(time.Second, time.Second, 3*time.Second, false)},
 		"SchedulerPaused":              {health.SchedulerPaused(time.Time{}, ""), health.SchedulerPaused(time.Unix(1, 0), "load test")},
 		"PolicyDowngraded":             {health.PolicyDowngraded("capacity", "the platform responded 410 Gone", 1)},
 		"LeaseTooShortForLeaderChange": {health.LeaseTooShortForLeaderChange(2*time.Second, 3*time.Second, 10*time.Second, 2*time.Second)},
@@ -136,7 +140,8 @@ func exampleProblems() map[string][]health.Problem {
 		"FailoverAwaitsLeaseExpiry":    {health.FailoverAwaitsLeaseExpiry(3, "regions that node 3 leads wait until 14:05:10 UTC for its last lease")},
 	}
 	for c := range health.PlacementFixTableExcluded + 1 {
-		all["RuleViolated"] = append(all["RuleViolated"], health.RuleViolated("eu", 2, 1024<<32, "", nil, c), health.RuleViolated("eu", 2, 1024<<32, "no live datanode has zone=eu", nil, c))
+		all["RuleViolated"] = append(all["RuleViolated"], health.RuleViolated("eu", 2, 1024<<32, "", nil, c),
+			health.RuleViolated("eu", 2, 1024<<32, "no live datanode has zone=eu", nil, c))
 		all["NodesOverbooked"] = append(all["NodesOverbooked"], health.NodesOverbooked(1, 2, c, false), health.NodesOverbooked(1, 0, c, true))
 		all["RegionsInOneZone"] = append(all["RegionsInOneZone"], health.RegionsInOneZone(2, 1024<<32, "eu", 1, 3, c))
 	}
@@ -151,7 +156,8 @@ func exampleProblems() map[string][]health.Problem {
 		all["PeerTLSFails"] = append(all["PeerTLSFails"], health.PeerTLSFails("m1", "m2", health.TLSFault(fault), errors.New(cause)))
 	}
 	for _, kind := range health.CredentialKinds() {
-		all["CredentialExpires"] = append(all["CredentialExpires"], health.CredentialExpires(health.CredentialExpiry{Kind: kind, Name: "dn7", Role: "datanode", Node: 7}, time.Time{}))
+		all["CredentialExpires"] = append(all["CredentialExpires"],
+			health.CredentialExpires(health.CredentialExpiry{Kind: kind, Name: "dn7", Role: "datanode", Node: 7}, time.Time{}))
 	}
 	for cause := range health.OverloadSplitRefused + 1 {
 		for _, o := range []health.Overload{{}, {Split: true}, {Transfer: true, Decision: 3}} {
@@ -172,7 +178,8 @@ func exampleProblems() map[string][]health.Problem {
 		all["RegionsReadOnly"] = append(all["RegionsReadOnly"], health.RegionsReadOnly(2, r, false), health.RegionsReadOnly(2, r, true))
 		all["RegionsLost"] = append(all["RegionsLost"], health.RegionsLost(2, r))
 		all["RegionsUnwritable"] = append(all["RegionsUnwritable"], health.RegionsUnwritable(2, r))
-		all["RegionsUnderReplicated"] = append(all["RegionsUnderReplicated"], health.RegionsUnderReplicated(2, r, false), health.RegionsUnderReplicated(2, r, true))
+		all["RegionsUnderReplicated"] = append(all["RegionsUnderReplicated"], health.RegionsUnderReplicated(2, r, false),
+			health.RegionsUnderReplicated(2, r, true))
 	}
 	return all
 }
@@ -233,7 +240,7 @@ func TestEachProblemFitsATerminal(t *testing.T) {
 // capitals stand for arguments.
 func checkRemedy(line string) error {
 	if args, is := strings.CutPrefix(line, "metactl "); is {
-		return checkCommand(args)
+		return checkCommandLine(args)
 	}
 	others := regexp.MustCompile(`^(metasrv (recover|restore( FILE)?|rebuild( \d+)?)|systemctl (start|stop|restart|reload|disable --now) metasrv|mv \S+ \S+|` +
 		`rm -r ROLLBACK-FOLDER|timedatectl set-ntp true)$`)

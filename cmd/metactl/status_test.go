@@ -2,9 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"slices"
 	"strings"
 	"testing"
 
@@ -12,114 +9,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/metasrv/metasrv/internal/health"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/failure"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
-
-// A voter that nobody could ask, because it has not told its address, is a problem.
-func TestVoterWithoutAddressIsNamed(t *testing.T) {
-	m1 := &metasrvpb.Member{Id: "m1", GrpcAddr: "10.0.0.1:3002", Voter: true}
-	leader := probeResult{id: "m1", status: &metasrvpb.StatusResponse{Member: m1, Leader: m1, LeaderReady: true}}
-	v := health.Evaluate(buildHealthInput([]probeResult{leader}, []*metasrvpb.Member{m1, {Id: "m2", Voter: true}}))
-	if v.State != health.Degraded || len(v.Problems) != 1 || !strings.HasPrefix(v.Problems[0], "member m2 has not told the cluster its address yet") {
-		t.Errorf("%s, with the problems %q", v.State, v.Problems)
-	}
-	if v := health.Evaluate(buildHealthInput([]probeResult{leader}, []*metasrvpb.Member{m1})); v.State != health.Healthy {
-		t.Errorf("alone, m1 is %s: %q", v.State, v.Problems)
-	}
-	restarted := probeResult{id: "m1", status: &metasrvpb.StatusResponse{Member: m1}}
-	v = health.Evaluate(buildHealthInput([]probeResult{restarted}, []*metasrvpb.Member{m1, {Id: "m2", Voter: true}}))
-	if text := strings.Join(v.Problems, ";"); !strings.Contains(text, "member m2") || strings.Contains(text, "member remove") {
-		t.Errorf("without a leader, the cluster is %s: %q", v.State, v.Problems)
-	}
-}
-
-// A member that responds, but isn't ready, can't replace another one.
-func TestMemberThatIsNotReadyDoesNotCount(t *testing.T) {
-	var members []*metasrvpb.Member
-	var results []probeResult
-	for _, id := range []string{"m1", "m2", "m3"} {
-		m := &metasrvpb.Member{Id: id, GrpcAddr: "10.0.0.1:3002", Voter: true}
-		members = append(members, m)
-		results = append(results, probeResult{id: id, status: &metasrvpb.StatusResponse{Member: m, Leader: members[0], LeaderReady: id == "m1"}})
-	}
-	if v := health.Evaluate(buildHealthInput(results, members)); v.State != health.Healthy || v.MemberFailures != 1 {
-		t.Errorf("all are ready: %+v", v)
-	}
-	results[2].status.NotReady = "its state is old"
-	v := health.Evaluate(buildHealthInput(results, members))
-	if v.State != health.Degraded || v.MemberFailures != 0 || len(v.Problems) != 1 || !strings.HasPrefix(v.Problems[0], "member m3 is not ready: its state is old. ") {
-		t.Errorf("m3 is not ready: %+v", v)
-	}
-}
-
-// A member whose certificate has expired runs. It must not be started again, and not be replaced.
-func TestMemberWithAnExpiredCertificateIsNotReplaced(t *testing.T) {
-	m1 := &metasrvpb.Member{Id: "m1", GrpcAddr: "10.0.0.1:3002", Voter: true}
-	faults := buildHealthInput([]probeResult{
-		{id: "m1", endpoint: m1.GrpcAddr, status: &metasrvpb.StatusResponse{Member: m1, Leader: m1, LeaderReady: true}},
-		{id: "m2", endpoint: "10.0.0.2:3002", err: status.Error(codes.Unavailable, `connection error: desc = "transport: authentication handshake failed: `+
-			`tls: failed to verify certificate: x509: certificate has expired or is not yet valid: current time 2026-01-02T03:04:05Z is after 2026-01-01T03:04:05Z"`)},
-	}, nil).ProbeProblems
-	if says := fmt.Sprint(faults); len(faults) != 1 || !strings.Contains(says, "has expired or is not valid yet") ||
-		!strings.Contains(says, "metactl cert create-member m2 --renew") || strings.Contains(says, "member remove") {
-		t.Error(says)
-	}
-}
-
-// Of two incarnations, the command names the later one, whichever has responded first.
-func TestLaterIncarnationIsNamed(t *testing.T) {
-	of := func(endpoint string, generation uint64) probeResult {
-		h := &metasrvpb.ResponseHeader{ClusterId: 77, ClusterIncarnation: 9 - generation, ClusterGeneration: generation}
-		return probeResult{endpoint: endpoint, status: &metasrvpb.StatusResponse{Header: h}}
-	}
-	earlier, later := of("10.0.0.1:3002", 1), of("10.0.0.2:3002", 2)
-	for _, results := range [][]probeResult{{earlier, later}, {later, earlier}} {
-		if says := fmt.Sprint(mixedClusterProblems(results)); !strings.Contains(says, "later incarnation: metactl status --endpoints "+later.endpoint) {
-			t.Error(says)
-		}
-	}
-}
-
-// A member that doesn't vote has the same problems as a voter. It doesn't change how many voters
-// may fail.
-func TestProblemsOfNonVoters(t *testing.T) {
-	var voters []*metasrvpb.Member
-	var results []probeResult
-	for _, id := range []string{"m1", "m2", "m3"} {
-		m := &metasrvpb.Member{Id: id, GrpcAddr: "10.0.0.1:3002", Voter: true}
-		voters = append(voters, m)
-		results = append(results, probeResult{id: id, status: &metasrvpb.StatusResponse{Member: m, Leader: voters[0], LeaderReady: id == "m1"}})
-	}
-	m4 := &metasrvpb.Member{Id: "m4", GrpcAddr: "10.0.0.4:3002"}
-	says := func(s *metasrvpb.StatusResponse) []probeResult {
-		s.Member = m4
-		return []probeResult{{id: "m4", endpoint: m4.GrpcAddr, status: s}}
-	}
-	const waits = "a cluster to add it as member m4. Run: metactl member add m4 --raft-addr 10.0.0.4:3003"
-	for want, test := range map[string]struct {
-		listed  []*metasrvpb.Member
-		results []probeResult
-	}{
-		"member m4 has not told the cluster its address": {listed: []*metasrvpb.Member{{Id: "m4"}}},
-		"10.0.0.4:3002 does not respond":                 {[]*metasrvpb.Member{m4}, []probeResult{{id: "m4", endpoint: m4.GrpcAddr, err: errors.New("connection refused")}}},
-		"member m4 is not ready: its state is old":       {[]*metasrvpb.Member{m4}, says(&metasrvpb.StatusResponse{Leader: voters[0], NotReady: "its state is old"})},
-		"m4 at 10.0.0.4:3002 doesn't hear":               {[]*metasrvpb.Member{m4}, says(&metasrvpb.StatusResponse{NotReady: "no leader"})},
-		"the disk of member m4 is full":                  {[]*metasrvpb.Member{m4}, says(&metasrvpb.StatusResponse{Leader: voters[0], DiskFull: "the disk of member m4 is full"})},
-		"member m4 takes no part in the cluster: it waits for " + waits: {
-			results: says(&metasrvpb.StatusResponse{WaitsFor: waits, NotReady: "it waits"}),
-		},
-	} {
-		v := health.Evaluate(buildHealthInput(slices.Concat(results, test.results), slices.Concat(voters, test.listed)))
-		if v.State != health.Degraded || v.MemberFailures != 1 || len(v.Notices) != 0 || len(v.Problems) != 1 || !strings.HasPrefix(v.Problems[0], want) {
-			t.Errorf("%+v; want the problem %q", v, want)
-		}
-	}
-	v := health.Evaluate(buildHealthInput(slices.Concat(results, says(&metasrvpb.StatusResponse{Leader: voters[0]})), append(voters, m4)))
-	if v.State != health.Healthy || v.MemberFailures != 1 || len(v.Notices) != 1 || !strings.Contains(v.Notices[0], "metactl member promote m4") {
-		t.Errorf("a non-voter that is ready: %+v", v)
-	}
-}
 
 // Without the list of the members, metactl can't know that all of them work.
 func TestStatusWithoutTheListOfMembers(t *testing.T) {
@@ -133,7 +25,7 @@ func TestStatusWithoutTheListOfMembers(t *testing.T) {
 	defer c.stop()
 	c.members[1].stop()
 	out, says, code := runApp(t, "status", "--timeout", "1m", "--endpoints", c.members[0].addr)
-	if code != exitDegraded || !strings.Contains(says, "the list of the members could not be read") {
+	if code != failure.ExitDegraded || !strings.Contains(says, "the list of the members could not be read") {
 		t.Errorf("exit code %d, prints\n%s\nsays\n%s", code, out, says)
 	}
 }

@@ -12,13 +12,17 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/ctltest"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/failure"
 )
 
 // runWaiting runs status --wait 1h, and calls meanwhile when metactl says that it waits.
 func runWaiting(ctx context.Context, c *fakeCluster, meanwhile func()) (out string, code int) {
 	var stdout bytes.Buffer
 	says := &lineWriter{prefix: "waiting: ", after: meanwhile}
-	code = newTestApp(stdStreams{in: strings.NewReader(""), out: &stdout, err: says}).run(ctx,
+	code = run(ctx, ctltest.NewEnv(ctl.Streams{In: strings.NewReader(""), Out: &stdout, Err: says}),
 		[]string{"status", "--wait", "1h", "--endpoints", c.members[0].addr}, os.Getenv)
 	return stdout.String(), code
 }
@@ -43,7 +47,7 @@ func TestStatusWaitsUntilHealthy(t *testing.T) {
 
 // When the time is up, the output and the exit code are the same as without --wait.
 func TestStatusGivesUpWaiting(t *testing.T) {
-	for state, want := range map[string]int{"leased": exitDegraded, "takeover": exitUnavailable} {
+	for state, want := range map[string]int{"leased": failure.ExitDegraded, "takeover": failure.ExitUnavailable} {
 		c := startCluster(t, state)
 		defer c.stop()
 		args := []string{"status", "--timeout", "1m", "--endpoints", c.members[0].addr}
@@ -53,7 +57,8 @@ func TestStatusGivesUpWaiting(t *testing.T) {
 			t.Errorf("%s: exit code %d, prints\n%s\nsays\n%s", state, code, out, says)
 		}
 	}
-	if _, says, code := runApp(t, "status", "--wait", "-1s", "--endpoints", startOtherPort(t)); code != exitUsage || !strings.Contains(says, "must not be negative") {
+	if _, says, code := runApp(t, "status", "--wait", "-1s", "--endpoints", startOtherPort(t)); code != failure.ExitUsage ||
+		!strings.Contains(says, "must not be negative") {
 		t.Errorf("a negative time: exit code %d, says %q", code, says)
 	}
 }
@@ -63,7 +68,7 @@ func TestWaitForHealthIsInterrupted(t *testing.T) {
 	defer c.stop()
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
-	if out, code := runWaiting(ctx, c, interrupt); code != exitInterrupted || out != "" {
+	if out, code := runWaiting(ctx, c, interrupt); code != failure.ExitInterrupted || out != "" {
 		t.Errorf("exit code %d, prints %q", code, out)
 	}
 }
@@ -78,7 +83,7 @@ func TestWaitForHealthSaysWhyItHasNoStatus(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
 	says := &interruptingWriter{interrupt: interrupt}
-	newTestApp(stdStreams{in: strings.NewReader(""), out: io.Discard, err: says}).run(ctx,
+	run(ctx, ctltest.NewEnv(ctl.Streams{In: strings.NewReader(""), Out: io.Discard, Err: says}),
 		[]string{"status", "--wait", "1h", "--timeout", "1m", "--endpoints", c.members[0].addr}, os.Getenv)
 	if !strings.Contains(says.text.String(), "the token has expired") {
 		t.Errorf("while it waits, metactl says %q", says.text.String())

@@ -11,6 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/ctltest"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/failure"
 	"github.com/metasrv/metasrv/internal/tokentext"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/server"
@@ -48,19 +51,19 @@ func startWithAuth(t *testing.T) (endpoint, bootstrap string) {
 func TestFirstAdminGetsAToken(t *testing.T) {
 	endpoint, bootstrap := startWithAuth(t)
 	env := map[string]string{"METACTL_ENDPOINTS": endpoint}
-	run := func(wantCode int, args ...string) (out, errOut string) {
+	metactl := func(wantCode int, args ...string) (out, errOut string) {
 		t.Helper()
 		var o, e bytes.Buffer
-		code := newTestApp(stdStreams{in: strings.NewReader(""), out: &o, err: &e}).run(t.Context(), args, func(name string) string { return env[name] })
+		code := run(t.Context(), ctltest.NewEnv(ctl.Streams{In: strings.NewReader(""), Out: &o, Err: &e}), args, func(name string) string { return env[name] })
 		if code != wantCode {
 			t.Fatalf("%v: exit code %d, want %d: %s%s", args, code, wantCode, o.String(), e.String())
 		}
 		return o.String(), e.String()
 	}
-	if _, says := run(exitFailed, "node", "list"); !strings.Contains(says, "needs a token") || !strings.Contains(says, "--token-file") {
+	if _, says := metactl(failure.ExitFailed, "node", "list"); !strings.Contains(says, "needs a token") || !strings.Contains(says, "--token-file") {
 		t.Errorf("without a token, it says %q", says)
 	}
-	token, says := run(0, "token", "create", "--role", "admin", "--name", "ann", "--token-file", bootstrap)
+	token, says := metactl(0, "token", "create", "--role", "admin", "--name", "ann", "--token-file", bootstrap)
 	if !strings.HasPrefix(token, tokentext.Prefix) || strings.Count(token, "\n") != 1 || strings.Contains(says, strings.TrimSpace(token)) {
 		t.Errorf("create prints %q and says %q", token, says)
 	}
@@ -71,17 +74,17 @@ func TestFirstAdminGetsAToken(t *testing.T) {
 	if err := os.WriteFile(own, []byte(token), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	env[tokenFileEnvVar] = own
-	out, _ := run(0, "token", "create", "--role", "reader", "--name", "bob", "--ttl", "1h", "-o", "json")
+	env[ctl.TokenFileEnvVar] = own
+	out, _ := metactl(0, "token", "create", "--role", "reader", "--name", "bob", "--ttl", "1h", "-o", "json")
 	var created struct{ Secret string }
 	if err := json.Unmarshal([]byte(out), &created); err != nil || !strings.HasPrefix(created.Secret, tokentext.Prefix) {
 		t.Errorf("JSON %s: %v", out, err)
 	}
-	if out, _ = run(0, "token", "list"); !strings.Contains(out, "ann") || !strings.Contains(out, "bob") || strings.Contains(out, created.Secret) {
+	if out, _ = metactl(0, "token", "list"); !strings.Contains(out, "ann") || !strings.Contains(out, "bob") || strings.Contains(out, created.Secret) {
 		t.Errorf("list shows %s", out)
 	}
 	for _, command := range [][]string{{"status"}, {"hash"}, {"node", "list"}, {"member", "list"}} {
-		run(0, append(command, "--token", created.Secret)...)
+		metactl(0, append(command, "--token", created.Secret)...)
 	}
 	r, w, err := os.Pipe() // as in: metactl --token-file <(pass show metasrv)
 	if err != nil {
@@ -94,27 +97,28 @@ func TestFirstAdminGetsAToken(t *testing.T) {
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
-	run(0, "status", "--token-file", fmt.Sprint("/dev/fd/", r.Fd()))
-	if _, says := run(exitFailed, "kv", "put", "k", "v", "--token", created.Secret); !strings.Contains(says, "bob (reader) may not call") || !strings.Contains(says, "which needs the role admin or") {
+	metactl(0, "status", "--token-file", fmt.Sprint("/dev/fd/", r.Fd()))
+	if _, says := metactl(failure.ExitFailed, "kv", "put", "k", "v", "--token", created.Secret); !strings.Contains(says, "bob (reader) may not call") ||
+		!strings.Contains(says, "which needs the role admin or") {
 		t.Errorf("a reader that writes is told %q", says)
 	}
-	run(0, "kv", "put", "k", "v")
-	run(0, "token", "revoke", "bob")
-	if _, says := run(exitFailed, "node", "list", "--token", created.Secret); !strings.Contains(says, "unknown or was revoked") {
+	metactl(0, "kv", "put", "k", "v")
+	metactl(0, "token", "revoke", "bob")
+	if _, says := metactl(failure.ExitFailed, "node", "list", "--token", created.Secret); !strings.Contains(says, "unknown or was revoked") {
 		t.Errorf("a caller with a revoked token is told %q", says)
 	}
-	if _, says := run(exitFailed, "token", "revoke", "bob"); !strings.Contains(says, "metactl token list") {
+	if _, says := metactl(failure.ExitFailed, "token", "revoke", "bob"); !strings.Contains(says, "metactl token list") {
 		t.Errorf("the second revocation says %q", says)
 	}
 
 	// Revoking the last admin token needs a confirmation.
 	var e bytes.Buffer
-	person := newTestApp(stdStreams{in: strings.NewReader("no\n"), interactive: true, out: &bytes.Buffer{}, err: &e})
-	if code := person.run(t.Context(), []string{"token", "revoke", "ann"}, func(name string) string { return env[name] }); code != exitFailed ||
+	person := ctltest.NewEnv(ctl.Streams{In: strings.NewReader("no\n"), Interactive: true, Out: &bytes.Buffer{}, Err: &e})
+	if code := run(t.Context(), person, []string{"token", "revoke", "ann"}, func(name string) string { return env[name] }); code != failure.ExitFailed ||
 		!strings.Contains(e.String(), "the last token of an admin") || !strings.Contains(e.String(), "was not revoked") {
 		t.Errorf("exit code %d, says %q", code, e.String())
 	}
-	if _, says := run(0, "token", "revoke", "ann"); !strings.Contains(says, "the last token of an admin") {
+	if _, says := metactl(0, "token", "revoke", "ann"); !strings.Contains(says, "the last token of an admin") {
 		t.Errorf("a script is told %q", says)
 	}
 }
@@ -134,8 +138,9 @@ func TestTokenUsage(t *testing.T) {
 		{"node list --token-file " + file, "is empty"},
 	} {
 		var errOut bytes.Buffer
-		code := newTestApp(stdStreams{in: strings.NewReader(""), out: &bytes.Buffer{}, err: &errOut}).run(t.Context(), strings.Fields(c.args), func(string) string { return "" })
-		if code != exitUsage || !strings.Contains(errOut.String(), c.want) {
+		code := run(t.Context(), ctltest.NewEnv(ctl.Streams{In: strings.NewReader(""), Out: &bytes.Buffer{}, Err: &errOut}),
+			strings.Fields(c.args), noVariables)
+		if code != failure.ExitUsage || !strings.Contains(errOut.String(), c.want) {
 			t.Errorf("%s: exit code %d, %q, want %q", c.args, code, errOut.String(), c.want)
 		}
 	}

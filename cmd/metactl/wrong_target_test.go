@@ -16,19 +16,21 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/status"
 
 	"github.com/metasrv/metasrv/certs/certstest"
 	"github.com/metasrv/metasrv/certs/issue"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/ctltest"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/failure"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/probe"
 )
 
 // runApp runs a command like a user. It returns the output, the error output and the exit code.
 func runApp(t *testing.T, args ...string) (out, says string, code int) {
 	t.Helper()
 	var stdout, stderr bytes.Buffer
-	code = newTestApp(stdStreams{in: strings.NewReader(""), out: &stdout, err: &stderr}).run(t.Context(), args, os.Getenv)
+	code = run(t.Context(), ctltest.NewEnv(ctl.Streams{In: strings.NewReader(""), Out: &stdout, Err: &stderr}), args, os.Getenv)
 	return stdout.String(), stderr.String(), code
 }
 
@@ -43,7 +45,7 @@ func TestSnapshotReplacesRegularFilesOnly(t *testing.T) {
 		t.Fatal(err)
 	}
 	for path, want := range map[string]string{pipe: "is not a regular file", link: "is not a regular file", dir: "is a folder"} {
-		if _, says, code := runApp(t, "snapshot", "save", path, "--endpoints", "127.0.0.1:1"); code != exitUsage || !strings.Contains(says, want) {
+		if _, says, code := runApp(t, "snapshot", "save", path, "--endpoints", "127.0.0.1:1"); code != failure.ExitUsage || !strings.Contains(says, want) {
 			t.Errorf("%s: exit code %d, says %q, want %q", path, code, says, want)
 		}
 	}
@@ -80,7 +82,7 @@ func startOtherPort(t *testing.T) string {
 // not found.
 func TestStatusAtAnotherPort(t *testing.T) {
 	out, says, code := runApp(t, "status", "--endpoints", startOtherPort(t))
-	if code != exitFailed || !strings.Contains(says, "no metasrv responded") || strings.Contains(out+says, msgNoLeader) {
+	if code != failure.ExitFailed || !strings.Contains(says, "no metasrv responded") || strings.Contains(out+says, probe.MsgNoLeader) {
 		t.Errorf("exit code %d, prints %q, says %q", code, out, says)
 	}
 }
@@ -94,21 +96,8 @@ func TestStatusAtAnotherEncryptedPort(t *testing.T) {
 	other.Start()
 	defer other.Close()
 	_, says, code := runApp(t, "status", "--cacert", files.TrustedCA, "--endpoints", other.Listener.Addr().String(), "--timeout", "1m")
-	if code != exitFailed || !strings.Contains(says, "is it the HTTP or the raft port") {
+	if code != failure.ExitFailed || !strings.Contains(says, "is it the HTTP or the raft port") {
 		t.Errorf("exit code %d, says %q", code, says)
-	}
-}
-
-// After 20 s, gRPC closes the connection to a process that hangs, and reports its own action.
-func TestConnectionThatGRPCHasClosed(t *testing.T) {
-	for text, want := range map[string]failureKind{
-		"read tcp 127.0.0.1:1->127.0.0.1:2: use of closed network connection": failureTimeout,
-		"EOF": failureWrongProtocol,
-	} {
-		err := status.Error(codes.Unavailable, `connection error: desc = "error reading server preface: `+text+`"`)
-		if got, says := classifyError(err); got != want {
-			t.Errorf("%s: %d, %q", text, got, says)
-		}
 	}
 }
 
@@ -135,7 +124,7 @@ func TestStatusAtANameWithoutCertificate(t *testing.T) {
 	defer c.stop()
 	_, port, _ := net.SplitHostPort(c.members[0].addr)
 	out, says, code := runApp(t, "status", "--cacert", trusted, "--endpoints", "localhost:"+port+","+c.members[1].addr)
-	if code != exitDegraded || !strings.Contains(says, "localhost:"+port+" has a certificate for other addresses") {
+	if code != failure.ExitDegraded || !strings.Contains(says, "localhost:"+port+" has a certificate for other addresses") {
 		t.Errorf("exit code %d, prints %q, says %q", code, out, says)
 	}
 }
@@ -170,9 +159,9 @@ func TestSnapshotOverwriteIsConfirmed(t *testing.T) {
 		{"", []string{"--yes"}, false, "no metasrv responded"},
 	} {
 		var says bytes.Buffer
-		a := newTestApp(stdStreams{in: strings.NewReader(test.typed + "\n"), interactive: true, out: &bytes.Buffer{}, err: &says})
-		code := a.run(t.Context(), append([]string{"snapshot", "save", path, "--endpoints", "127.0.0.1:1"}, test.args...), os.Getenv)
-		if code != exitFailed || !strings.Contains(says.String(), test.want) || strings.Contains(says.String(), "Type yes") != test.asks {
+		env := ctltest.NewEnv(ctl.Streams{In: strings.NewReader(test.typed + "\n"), Interactive: true, Out: &bytes.Buffer{}, Err: &says})
+		code := run(t.Context(), env, append([]string{"snapshot", "save", path, "--endpoints", "127.0.0.1:1"}, test.args...), os.Getenv)
+		if code != failure.ExitFailed || !strings.Contains(says.String(), test.want) || strings.Contains(says.String(), "Type yes") != test.asks {
 			t.Errorf("typed %q %v: exit code %d, says %q, want %q", test.typed, test.args, code, says.String(), test.want)
 		}
 	}

@@ -1,0 +1,160 @@
+// Package nodecmd implements "metactl node" and "metactl group", which manage nodes and groups of
+// datanodes.
+package nodecmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/complete"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/describe"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/loadcmd"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/stopcmd"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/usage"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// New returns the command "metactl node".
+func New(env *ctl.Env) *cobra.Command {
+	role := ""
+	list := &cobra.Command{
+		Use: "list", Aliases: []string{"ls"}, Args: usage.NoArgs(),
+		Short:   "List datanodes and frontends with their state and load",
+		Example: "  metactl node list --role datanode",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			want, err := parseRole(role)
+			if err != nil {
+				return err
+			}
+			return env.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+				return listNodes(ctx, env, c, want)
+			})
+		},
+	}
+	list.Flags().StringVar(&role, "role", "", "`ROLE` only nodes with this role: datanode or frontend")
+	get := &cobra.Command{
+		Use: "get ID", Args: usage.Args(cobra.ExactArgs(1), "the id of a node"),
+		Short:             "Show one node",
+		Long:              "Shows one node, with its load and its capacity.\n\n" + describe.UnitsHelp,
+		Example:           "  metactl node get 3",
+		ValidArgsFunction: complete.Nodes(env),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			id, err := strconv.ParseUint(args[0], 10, 64)
+			if err != nil {
+				return usage.Errorf("%q is not the id of a node, which is a number", args[0])
+			}
+			return env.WithClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+				return getNode(ctx, env, c, id)
+			})
+		},
+	}
+	cmd := usage.Group("node", "Datanodes and frontends", list, get, loadcmd.NewNode(env), stopcmd.NewNode(env),
+		nodeDrainCommand(env), nodeUndrainCommand(env), nodeRemoveCommand(env))
+	cmd.Aliases = []string{"nodes", "datanode", "datanodes"}
+	return cmd
+}
+
+func parseRole(s string) (metasrvpb.NodeRole, error) {
+	switch s {
+	case "":
+		return metasrvpb.NodeRole_NODE_ROLE_UNSPECIFIED, nil
+	case "datanode":
+		return metasrvpb.NodeRole_NODE_ROLE_DATANODE, nil
+	case "frontend":
+		return metasrvpb.NodeRole_NODE_ROLE_FRONTEND, nil
+	}
+	return 0, usage.Errorf("--role is %q; it can be datanode or frontend", s)
+}
+
+func listNodes(ctx context.Context, env *ctl.Env, c *client.Client, role metasrvpb.NodeRole) error {
+	var unhealthy []*metasrvpb.Node
+	err := ctl.PrintPagedList(ctx, env, output.PagedList[*metasrvpb.ListNodesResponse]{
+		Fetch: func(ctx context.Context, token string) (*metasrvpb.ListNodesResponse, error) {
+			return c.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Header: env.ReadHeader(), Role: role, Limit: ctl.PageLimit(token), PageToken: token})
+		},
+		Columns: func(page *metasrvpb.ListNodesResponse) []string { return nodeColumns(page.Nodes) },
+		Rows: func(g *output.Grid, page *metasrvpb.ListNodesResponse) {
+			addNodeRows(g, page.Nodes)
+			for _, n := range page.Nodes {
+				if n.GetProblem() != "" {
+					unhealthy = append(unhealthy, n)
+				}
+			}
+		},
+	})
+	if err == nil && len(unhealthy) > 0 {
+		env.Out.Printf("\n")
+		for _, n := range unhealthy {
+			env.Out.Printf("Node %d: %s\n", n.GetPeer().GetId(), n.GetProblem())
+		}
+	}
+	return err
+}
+
+func anyNodeInGroup(nodes []*metasrvpb.Node) bool {
+	return slices.ContainsFunc(nodes, func(n *metasrvpb.Node) bool { return n.GetInfo().GetGroup() != "" })
+}
+
+func anyNodeHasStore(nodes []*metasrvpb.Node) bool {
+	return slices.ContainsFunc(nodes, func(n *metasrvpb.Node) bool { return n.GetInfo().GetSharedStoreId() != 0 })
+}
+
+// nodeStoreText returns the location of a node's shared store, or else its id.
+func nodeStoreText(info *metasrvpb.NodeInfo) string {
+	if info.GetSharedStoreId() == 0 {
+		return output.EmptyCell
+	}
+	return cmp.Or(info.GetSharedStoreLocation(), fmt.Sprint(info.GetSharedStoreId()))
+}
+
+// nodeColumns returns the column headers of "node list". GROUP and STORE are included only if some
+// node has one.
+func nodeColumns(nodes []*metasrvpb.Node) []string {
+	columns := []string{"NODE", "ADDRESS", "ROLE"}
+	if anyNodeInGroup(nodes) {
+		columns = append(columns, "GROUP")
+	}
+	if anyNodeHasStore(nodes) {
+		columns = append(columns, "STORE")
+	}
+	return append(columns, "STATE", "HEARTBEAT", "REPLICAS", "LEADERS", "CPU", "MEMORY", "DISK", "VERSION")
+}
+
+func addNodeRows(g *output.Grid, nodes []*metasrvpb.Node) {
+	grouped, shared := anyNodeInGroup(nodes), anyNodeHasStore(nodes)
+	for _, n := range nodes {
+		row := []string{output.Number(n.GetPeer().GetId()), n.GetPeer().GetAddr(), describe.NodeRole(n)}
+		if grouped {
+			row = append(row, n.GetInfo().GetGroup())
+		}
+		if shared {
+			row = append(row, nodeStoreText(n.GetInfo()))
+		}
+		g.Row(append(row, describe.NodeStatus(n), describe.LastHeartbeat(n), output.Number(n.Replicas), output.Number(n.RegionLeaders),
+			describe.CPU(n.Stat), output.SizeOrNone(n.GetStat().GetMemoryUsedBytes()), output.SizeOrNone(n.GetStat().GetDiskUsedBytes()),
+			n.GetInfo().GetVersion())...)
+	}
+}
+
+func getNode(ctx context.Context, env *ctl.Env, c *client.Client, id uint64) error {
+	resp, err := c.Cluster().GetNode(ctx, &metasrvpb.GetNodeRequest{Header: env.ReadHeader(), NodeId: id})
+	if err != nil {
+		return err
+	}
+	n := resp.GetNode()
+	return env.PrintResponse(resp, func(w *output.Printer) {
+		g := output.NewGrid(w)
+		for _, row := range nodeRows(n) {
+			g.Row(row[0], row[1])
+		}
+		g.Flush()
+	})
+}
