@@ -11,6 +11,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/usage"
+	"github.com/metasrv/metasrv/internal/plural"
 	"github.com/metasrv/metasrv/internal/tokentext"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -136,5 +137,5 @@ func confirmTokens(ctx context.Context, env *ctl.Env, c *client.Client) error {
 	if err != nil {
 		return err
 	}
-	return env.PrintResponse(resp, func(w *output.Printer) { w.Printf("confirmed %s\n", output.Plural(resp.Confirmed, "restored token")) })
+	return env.PrintResponse(resp, func(w *output.Printer) { w.Printf("confirmed %s\n", plural.Count(resp.Confirmed, "restored token")) })
 }

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/metasrv/metasrv/internal/sleep"
 )
 
 const pollInterval = 250 * time.Millisecond
@@ -34,10 +36,8 @@ func Poll(ctx context.Context, limit time.Duration, check func() (pending string
 		if limit > 0 && time.Since(start) >= limit {
 			return fmt.Errorf("%w after %s: %s", ErrLimit, limit, pending)
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, max(pollInterval, time.Since(asked))) { // an expensive check runs less often
 			return ctx.Err()
-		case <-time.After(max(pollInterval, time.Since(asked))): // an expensive check runs less often
 		}
 	}
 }

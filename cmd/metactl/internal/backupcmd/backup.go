@@ -15,6 +15,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/failure"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/usage"
+	"github.com/metasrv/metasrv/internal/plural"
 )
 
 // New returns the command "metactl backup".
@@ -103,7 +104,7 @@ func printManualSnapshots(env *ctl.Env, files []string) {
 	if len(files) == 0 {
 		return
 	}
-	env.Out.Printf("\nThe folder has %s under other names, such as those of metactl snapshot save:\n", output.Plural(uint64(len(files)), "snapshot"))
+	env.Out.Printf("\nThe folder has %s under other names, such as those of metactl snapshot save:\n", plural.Count(len(files), "snapshot"))
 	for _, file := range files {
 		env.Out.Printf("  %s\n", file)
 	}
@@ -154,7 +155,7 @@ func verifyBackup(ctx context.Context, env *ctl.Env, path string) error {
 }
 
 func printVerifiedBackup(env *ctl.Env, b verifiedBackup) {
-	env.Out.Printf("%s is complete: %s, revision %d of cluster %d, hash %s\n", b.File, output.Plural(b.Keys, "key"), b.Revision, b.ClusterID, b.Hash)
+	env.Out.Printf("%s is complete: %s, revision %d of cluster %d, hash %s\n", b.File, plural.Count(b.Keys, "key"), b.Revision, b.ClusterID, b.Hash)
 }
 
 // verifyBackups verifies all backups in a store. It returns an error if one of them is damaged.

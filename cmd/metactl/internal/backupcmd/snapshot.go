@@ -22,6 +22,8 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/probe"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/usage"
+	"github.com/metasrv/metasrv/internal/fsync"
+	"github.com/metasrv/metasrv/internal/plural"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/snapshot"
@@ -69,7 +71,7 @@ With - as FILE, the snapshot goes to the standard output, and is verified on its
 			if err != nil {
 				return err
 			}
-			env.Out.Printf("%s is complete: %s, revision %d of cluster %d\n", args[0], output.Plural(s.Keys, "key"), s.Revision, s.ClusterID)
+			env.Out.Printf("%s is complete: %s, revision %d of cluster %d\n", args[0], plural.Count(s.Keys, "key"), s.Revision, s.ClusterID)
 			return nil
 		},
 	}
@@ -107,10 +109,10 @@ func saveSnapshot(ctx context.Context, env *ctl.Env, path string) (err error) {
 	if err := os.Rename(next, path); err != nil {
 		return err
 	}
-	if err := syncFolder(filepath.Dir(path)); err != nil {
+	if err := fsync.Dir(filepath.Dir(path)); err != nil {
 		return err
 	}
-	env.Out.Printf("saved revision %d of cluster %d to %s: %s, %s, verified\n", s.Revision, s.ClusterID, path, output.Plural(s.Keys, "key"),
+	env.Out.Printf("saved revision %d of cluster %d to %s: %s, %s, verified\n", s.Revision, s.ClusterID, path, plural.Count(s.Keys, "key"),
 		output.Size(uint64(s.Bytes)))
 	return nil
 }
@@ -132,7 +134,7 @@ func streamSnapshot(ctx context.Context, env *ctl.Env) error {
 	if err := cmp.Or(<-received, err); err != nil {
 		return err
 	}
-	env.Err.Printf("saved revision %d of cluster %d: %s, %s, verified\n", info.Revision, info.ClusterID, output.Plural(info.Keys, "key"),
+	env.Err.Printf("saved revision %d of cluster %d: %s, %s, verified\n", info.Revision, info.ClusterID, plural.Count(info.Keys, "key"),
 		output.Size(uint64(info.Bytes)))
 	return nil
 }
@@ -168,14 +170,6 @@ func ignoreClosed(err error) error {
 		return nil
 	}
 	return err
-}
-
-func syncFolder(path string) error {
-	dir, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
 }
 
 // receiveSnapshot streams a snapshot from the cluster to w. It fails if no data arrives for
@@ -330,7 +324,7 @@ func inspectSnapshot(env *ctl.Env, path string) error {
 		incarnation = fmt.Sprintf("incarnation %016x", s.Incarnation)
 	}
 	env.Out.Printf("file      %s, %s, format %d, complete\ncluster   %d, %s\nstate     revision %d, raft index %d of term %d, hash %s\ncontents  %s\n\n",
-		s.File, output.Size(uint64(s.Bytes)), s.Version, s.ClusterID, incarnation, s.Revision, s.Index, s.Term, s.Hash, output.Plural(s.Keys, "key"))
+		s.File, output.Size(uint64(s.Bytes)), s.Version, s.ClusterID, incarnation, s.Revision, s.Index, s.Term, s.Hash, plural.Count(s.Keys, "key"))
 	g := output.NewGrid(env.Out, "PREFIX", "KEYS", "BYTES", "WHAT")
 	for _, k := range s.Kinds {
 		g.Row(k.Prefix, output.Number(k.Keys), output.Size(k.Bytes), k.Name)

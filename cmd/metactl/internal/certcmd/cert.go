@@ -20,6 +20,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/usage"
+	"github.com/metasrv/metasrv/internal/plural"
 	"github.com/metasrv/metasrv/internal/shell"
 )
 
@@ -270,7 +271,7 @@ func certValidity(cert *x509.Certificate, wanted int, now time.Time) string {
 	daysFrom := func(t time.Time) int { return int((cert.NotAfter.Sub(t) + time.Minute) / day) }
 	text := "less than a day"
 	if days := min(daysFrom(now), daysFrom(cert.NotBefore)); days > 0 {
-		text = output.Plural(uint64(days), "day")
+		text = plural.Count(days, "day")
 	}
 	if cert.NotBefore.After(now) {
 		text += " from " + output.Date(cert.NotBefore.UnixMilli())

@@ -11,6 +11,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/usage"
+	"github.com/metasrv/metasrv/internal/plural"
 	"github.com/metasrv/metasrv/internal/shell"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -125,7 +126,7 @@ func showMaintenanceStatus(ctx context.Context, env *ctl.Env, c *client.Client) 
 			w.Printf("failed datanodes that lead regions: %s\n", strings.Trim(fmt.Sprint(failover.FailedNodeIds), "[]"))
 		}
 		if n := failover.RegionsWithoutLeader; n > 0 {
-			w.Printf("%s without a leader; see: metactl region list --problem\n", output.Plural(n, "region"))
+			w.Printf("%s without a leader; see: metactl region list --problem\n", plural.Count(n, "region"))
 		}
 	})
 }

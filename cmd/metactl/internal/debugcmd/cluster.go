@@ -14,6 +14,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/failure"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/probe"
+	"github.com/metasrv/metasrv/internal/plural"
 )
 
 const (
@@ -68,7 +69,7 @@ func collectClusterFiles(ctx context.Context, env *ctl.Env, run Runner, b *bundl
 		})
 	}
 	_ = running.Wait() // the functions return no errors
-	return output.Textf("cluster: %s", output.Plural(uint64(len(bundleCommands)), "file"))
+	return output.Textf("cluster: %s", plural.Count(len(bundleCommands), "file"))
 }
 
 // captureOutput runs a metactl command in-process, and returns its output. On failure, failed

@@ -21,6 +21,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/probe"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/usage"
+	"github.com/metasrv/metasrv/internal/plural"
 )
 
 const (
@@ -160,7 +161,7 @@ func collectBundle(ctx context.Context, env *ctl.Env, run Runner, b *bundle, res
 		defer saying.Unlock()
 		env.Err.Printf(format+"\n", args...)
 	}
-	say("collecting from %s, with a profile of %v", output.Plural(uint64(len(results)), "member"), profileDuration)
+	say("collecting from %s, with a profile of %v", plural.Count(len(results), "member"), profileDuration)
 	for i, from := range results {
 		folder := safeFileName(from.ID)
 		if folder == "" || slices.ContainsFunc(results[:i], func(earlier probe.Result) bool { return safeFileName(earlier.ID) == folder }) {

@@ -13,6 +13,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/probe"
+	"github.com/metasrv/metasrv/internal/plural"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -40,9 +41,9 @@ func collectMemberFiles(ctx context.Context, env *ctl.Env, b *bundle, folder str
 		b.add(folder+"/member", string(source), nil, string(reason))
 		return output.Textf("%s: %s", source, reason)
 	case failed > 0:
-		return output.Textf("%s: %s, %d of them missing", source, output.Plural(uint64(files), "file"), failed)
+		return output.Textf("%s: %s, %d of them missing", source, plural.Count(files, "file"), failed)
 	}
-	return output.Textf("%s: %s", source, output.Plural(uint64(files), "file"))
+	return output.Textf("%s: %s", source, plural.Count(files, "file"))
 }
 
 // receiveDebugFiles calls add for each diagnostic file that the member at endpoint streams. It

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
+	"github.com/metasrv/metasrv/internal/plural"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router/partition"
 )
@@ -16,12 +17,12 @@ func PartitionRule(rule *metasrvpb.PartitionRule) string {
 	switch r := rule.GetRule().(type) {
 	case *metasrvpb.PartitionRule_Range:
 		return fmt.Sprintf("RANGE (%s), %s", strings.Join(r.Range.GetColumns(), ", "),
-			output.Plural(uint64(len(r.Range.GetBounds())), "partition"))
+			plural.Count(len(r.Range.GetBounds()), "partition"))
 	case *metasrvpb.PartitionRule_Hash:
 		return fmt.Sprintf("HASH (%s), %s", strings.Join(r.Hash.GetColumns(), ", "),
-			output.Plural(uint64(r.Hash.GetPartitions()), "partition"))
+			plural.Count(r.Hash.GetPartitions(), "partition"))
 	case *metasrvpb.PartitionRule_Expression:
-		return fmt.Sprintf("EXPRESSIONS (%s), %s", strings.Join(r.Expression.GetColumns(), ", "), output.Plural(RegionCount(rule), "partition"))
+		return fmt.Sprintf("EXPRESSIONS (%s), %s", strings.Join(r.Expression.GetColumns(), ", "), plural.Count(RegionCount(rule), "partition"))
 	}
 	return output.EmptyCell
 }

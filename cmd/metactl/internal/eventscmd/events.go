@@ -20,6 +20,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/parse"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/usage"
+	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -144,10 +145,7 @@ func followEvents(ctx context.Context, env *ctl.Env, c *client.Client, req *meta
 			env.Err.Printf("%s\n", list.Incomplete)
 		}
 		req.AfterId, warned = max(req.AfterId, list.LastId), list.Incomplete != ""
-		select {
-		case <-ctx.Done():
-		case <-time.After(eventPollInterval):
-		}
+		sleep.For(ctx, eventPollInterval)
 		var err error
 		switch list, err = fetchEvents(ctx, env, c, req); {
 		case ctx.Err() != nil:

@@ -10,6 +10,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/usage"
+	"github.com/metasrv/metasrv/internal/plural"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -70,7 +71,7 @@ func listSessions(ctx context.Context, env *ctl.Env, c *client.Client, limit uin
 }
 
 func printSessionTTL(w *output.Printer, resp *metasrvpb.SessionsResponse) {
-	w.Printf("\n%s, kept for %s after the last use\n", output.Plural(resp.Open, "open session"), output.Duration(output.Millis(resp.TtlMs)))
+	w.Printf("\n%s, kept for %s after the last use\n", plural.Count(resp.Open, "open session"), output.Duration(output.Millis(resp.TtlMs)))
 	if resp.ConfiguredTtlMs != resp.TtlMs {
 		w.Printf("%s was set, and takes effect when the longer time has passed since the change\n", output.Duration(output.Millis(resp.ConfiguredTtlMs)))
 	}

@@ -57,13 +57,5 @@ func EnumPhrase(enum fmt.Stringer, prefix string) string {
 	return strings.ReplaceAll(EnumName(enum, prefix), "_", " ")
 }
 
-// Plural formats a count and its noun, such as "1 key" or "2 keys".
-func Plural(n uint64, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
-}
-
 // Number returns n in decimal digits.
 func Number[T ~uint32 | ~uint64](n T) string { return strconv.FormatUint(uint64(n), 10) }

@@ -21,6 +21,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/parse"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/usage"
+	"github.com/metasrv/metasrv/internal/plural"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -113,9 +114,9 @@ func procedureSubject(p *metasrvpb.Procedure) string {
 	case p.RegionId != 0:
 		s = "region " + metasrv.RegionID(p.RegionId).String()
 	case p.Replicas != 0 && p.TableName != nil:
-		return fmt.Sprintf("table %s: %s", describe.TableName(p.TableName), output.Plural(uint64(p.Replicas), "replica"))
+		return fmt.Sprintf("table %s: %s", describe.TableName(p.TableName), plural.Count(p.Replicas, "replica"))
 	case p.Replicas != 0:
-		return "a table: " + output.Plural(uint64(p.Replicas), "replica")
+		return "a table: " + plural.Count(p.Replicas, "replica")
 	default:
 		return "node " + output.Number(p.NodeId)
 	}
@@ -204,7 +205,7 @@ func printProcedure(w *output.Printer, p *metasrvpb.Procedure) {
 	g.Row("Reason", p.Reason)
 	g.Row("Last problem", p.Error)
 	if p.Attempts > 0 {
-		g.Row("Planned anew", output.Plural(uint64(p.Attempts), "time"))
+		g.Row("Planned anew", plural.Count(p.Attempts, "time"))
 	}
 	if p.ParentId != 0 {
 		g.Row("Part of", output.Number(p.ParentId))

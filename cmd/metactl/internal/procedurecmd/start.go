@@ -18,6 +18,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/failure"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/tablearg"
+	"github.com/metasrv/metasrv/internal/plural"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -38,7 +39,7 @@ func warnIfTooFewNodes(ctx context.Context, env *ctl.Env, replicas uint64) {
 		}
 		if able < replicas {
 			env.Err.Printf("Only %s can have replicas now, and a region has at most one replica on each.\n"+
-				"The change waits for more datanodes until it is cancelled.\n", output.Plural(able, "datanode"))
+				"The change waits for more datanodes until it is cancelled.\n", plural.Count(able, "datanode"))
 		}
 		return nil
 	})

@@ -18,6 +18,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/describe"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/usage"
+	"github.com/metasrv/metasrv/internal/plural"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -96,16 +97,16 @@ replicas of unknown tables are dropped. That can't be undone or interrupted, so 
 func pendingRestoreSummary(r *metasrvpb.RestoreReport) string {
 	var parts []string
 	if n := r.GetWaitingRegions(); n > 0 {
-		parts = append(parts, output.Plural(n, "region")+" without a leader")
+		parts = append(parts, plural.Count(n, "region")+" without a leader")
 	}
 	if n := len(r.GetWaitingGroups()); n > 0 {
-		parts = append(parts, output.Plural(uint64(n), "group")+" without a writer")
+		parts = append(parts, plural.Count(n, "group")+" without a writer")
 	}
 	if n := len(r.GetWaitingStores()); n > 0 {
-		parts = append(parts, output.Plural(uint64(n), "shared store")+" with unknown tables")
+		parts = append(parts, plural.Count(n, "shared store")+" with unknown tables")
 	}
 	if n := r.GetOrphanedTables(); n > 0 {
-		parts = append(parts, output.Plural(n, "unknown table"))
+		parts = append(parts, plural.Count(n, "unknown table"))
 	}
 	if len(parts) == 0 {
 		return ""
@@ -144,7 +145,7 @@ func showQuarantine(ctx context.Context, env *ctl.Env, c *client.Client) error {
 			printRestoredTables(w, last.Report)
 			if n := last.GetRestoredTokens(); n > 0 {
 				w.Printf("\nNo admin has confirmed %s, which may have been revoked after the backup. See: metactl token confirm --help\n",
-					output.Plural(n, "restored token"))
+					plural.Count(n, "restored token"))
 			}
 			if last.Quarantined {
 				printReportingNodes(w, last.Report)
@@ -185,7 +186,7 @@ func printReportingNodes(w *output.Printer, r *metasrvpb.RestoreReport) {
 	case n == 0:
 		w.Printf("\nNo datanode has reported yet. If that lasts, compare the id of the cluster and the addresses of the members with those that they know.\n")
 	default:
-		w.Printf("\nThis is from the reports of %s. Is one missing? metasrv can't know a datanode that was added after the backup, until it runs.\n", output.Plural(n, "datanode"))
+		w.Printf("\nThis is from the reports of %s. Is one missing? metasrv can't know a datanode that was added after the backup, until it runs.\n", plural.Count(n, "datanode"))
 	}
 }
 
@@ -225,7 +226,7 @@ func printRestoredTables(w *output.Printer, r *metasrvpb.RestoreReport) {
 		g.Flush()
 	}
 	if n := r.GetOmittedTables(); n > 0 {
-		w.Printf("%s not listed. All waiting regions: metactl region list --problem\n", output.Plural(n, "more table"))
+		w.Printf("%s not listed. All waiting regions: metactl region list --problem\n", plural.Count(n, "more table"))
 	}
 	for _, group := range r.GetWaitingGroups() {
 		w.Printf("\n%s\n", group)
@@ -247,10 +248,10 @@ func restoredTableDetails(t *metasrvpb.RestoredTable) string {
 	add(t.State == metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_DROPPED, "no datanode has it, so it was dropped after the backup")
 	add(t.CreatedLater, "created after the backup")
 	add(t.WantedName != nil, "its name %s was taken", t.WantedName.GetTableName())
-	add(t.ChangedRegions > 0 && !t.CreatedLater, "%d of %s changed since the backup", t.ChangedRegions, output.Plural(uint64(t.Regions), "region"))
-	add(t.AdoptedReplicas > 0, "%s adopted", output.Plural(uint64(t.AdoptedReplicas), "replica"))
-	add(t.ForcedRegions > 0, "data loss accepted for %s", output.Plural(uint64(t.ForcedRegions), "region"))
-	add(t.WaitingRegions > 0, "%d of %s without a leader", t.WaitingRegions, output.Plural(uint64(t.Regions), "region"))
+	add(t.ChangedRegions > 0 && !t.CreatedLater, "%d of %s changed since the backup", t.ChangedRegions, plural.Count(t.Regions, "region"))
+	add(t.AdoptedReplicas > 0, "%s adopted", plural.Count(t.AdoptedReplicas, "replica"))
+	add(t.ForcedRegions > 0, "data loss accepted for %s", plural.Count(t.ForcedRegions, "region"))
+	add(t.WaitingRegions > 0, "%d of %s without a leader", t.WaitingRegions, plural.Count(t.Regions, "region"))
 	add(t.WaitsFor != "", "waits for %s", t.WaitsFor)
 	add(t.WouldLose != "", "--accept-data-loss may lose %s", t.WouldLose)
 	if len(parts) == 0 {

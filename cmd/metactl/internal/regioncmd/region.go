@@ -21,6 +21,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/tablearg"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/usage"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/verify"
+	"github.com/metasrv/metasrv/internal/plural"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -108,7 +109,7 @@ func warnIfHeartbeatsPending(ctx context.Context, env *ctl.Env, c *client.Client
 	})
 	if nodes := stats.GetUnknownNodes(); err == nil && nodes > 0 {
 		env.Err.Printf("The metasrv leader is new, and has not heard %s yet. So problems may be missing: try again in some seconds\n",
-			output.Plural(nodes, "node"))
+			plural.Count(nodes, "node"))
 	}
 }
 

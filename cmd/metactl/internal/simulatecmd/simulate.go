@@ -16,6 +16,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/usage"
+	"github.com/metasrv/metasrv/internal/plural"
 	"github.com/metasrv/metasrv/scheduler/simulate"
 )
 
@@ -119,7 +120,7 @@ func simulationWarnings(s *simulate.Scenario, policy string, r *simulate.Result)
 		}
 	}
 	if r.LostRegions > 0 {
-		warnings = append(warnings, fmt.Sprintf("%s lost every copy. The figures leave out that load", output.Plural(uint64(r.LostRegions), "region")))
+		warnings = append(warnings, fmt.Sprintf("%s lost every copy. The figures leave out that load", plural.Count(r.LostRegions, "region")))
 	}
 	if r.SetBack != "" {
 		warnings = append(warnings, r.SetBack)
@@ -127,7 +128,7 @@ func simulationWarnings(s *simulate.Scenario, policy string, r *simulate.Result)
 	for i, regions := range r.Violations {
 		if regions > 0 {
 			warnings = append(warnings, fmt.Sprintf("with the policy %s, the rule %q is violated by %s in the end",
-				policy, s.Rules[i].Name, output.Plural(uint64(regions), "region")))
+				policy, s.Rules[i].Name, plural.Count(regions, "region")))
 		}
 	}
 	return warnings
@@ -185,17 +186,17 @@ func showSimulationStats(env *ctl.Env, scenario string, policies []string, resul
 		g.Flush()
 		for i, r := range results {
 			if r.LostRegions > 0 {
-				w.Printf("\nWith the policy %s, %s lost every copy.\n", policies[i], output.Plural(uint64(r.LostRegions), "region"))
+				w.Printf("\nWith the policy %s, %s lost every copy.\n", policies[i], plural.Count(r.LostRegions, "region"))
 			}
 			if r.ShortRegions > 0 {
-				w.Printf("\nWith the policy %s, %s ended short of replicas.\n", policies[i], output.Plural(uint64(r.ShortRegions), "region"))
+				w.Printf("\nWith the policy %s, %s ended short of replicas.\n", policies[i], plural.Count(r.ShortRegions, "region"))
 			}
 		}
 		for _, line := range results[0].Scaling {
 			w.Printf("\n%s.\n", line)
 		}
 		if splits := results[0].Splits; splits > 0 {
-			w.Printf("\n%s has made %s. To see why: --decisions -\n", policies[0], output.Plural(uint64(splits), "split"))
+			w.Printf("\n%s has made %s. To see why: --decisions -\n", policies[0], plural.Count(splits, "split"))
 		}
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/probe"
 	"github.com/metasrv/metasrv/internal/health"
+	"github.com/metasrv/metasrv/internal/plural"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -33,8 +34,8 @@ func showStatus(env *ctl.Env, healthStatus health.Status, results []probe.Result
 		if stats != nil {
 			screen.Paragraph("nodes   ", fmt.Sprintf("%d live, %d suspect, %d down%s; %.0f RCU/s, %.0f WCU/s",
 				stats.LiveNodes, stats.SuspectNodes, stats.DownNodes, describe.UnknownNodes(stats), stats.RcusPerSecond, stats.WcusPerSecond))
-			screen.Paragraph("holds   ", fmt.Sprintf("%s, %s, %s, %s", output.Plural(stats.Catalogs, "catalog"), output.Plural(stats.Schemas, "schema"),
-				output.Plural(stats.Tables, "table"), output.Plural(stats.Regions, "region")))
+			screen.Paragraph("holds   ", fmt.Sprintf("%s, %s, %s, %s", plural.Count(stats.Catalogs, "catalog"), plural.Count(stats.Schemas, "schema"),
+				plural.Count(stats.Tables, "table"), plural.Count(stats.Regions, "region")))
 		}
 		if !w.Terminal {
 			for _, notice := range healthStatus.Notices {

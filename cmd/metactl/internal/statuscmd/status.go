@@ -17,6 +17,8 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/probe"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/usage"
 	"github.com/metasrv/metasrv/internal/health"
+	"github.com/metasrv/metasrv/internal/plural"
+	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -105,7 +107,7 @@ func awaitHealth(ctx context.Context, env *ctl.Env, wait time.Duration) (Result,
 		case unreachable && len(un.Results) > 0 && un.Results[0].FailureKind() == probe.FailureRejected:
 			state, first = "a member refuses this caller", ": "+un.Results[0].Describe()
 		case err == nil:
-			state = fmt.Sprintf("%s, %s", found.HealthStatus.State, output.Plural(uint64(len(found.HealthStatus.Problems)), "problem"))
+			state = fmt.Sprintf("%s, %s", found.HealthStatus.State, plural.Count(len(found.HealthStatus.Problems), "problem"))
 			if problems, _ := health.SplitNotices(found.HealthStatus.Details); len(problems) > 0 {
 				p := problems[0].ToProto()
 				first = ": " + p.Text
@@ -118,10 +120,8 @@ func awaitHealth(ctx context.Context, env *ctl.Env, wait time.Duration) (Result,
 			screen(env, env.Err).Paragraph("waiting: ", state+first)
 			said = state
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, min(left, PollInterval)) {
 			return Result{}, ctx.Err()
-		case <-time.After(min(left, PollInterval)):
 		}
 	}
 }

@@ -26,6 +26,8 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/statuscmd"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/usage"
 	"github.com/metasrv/metasrv/internal/health"
+	"github.com/metasrv/metasrv/internal/plural"
+	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -116,7 +118,7 @@ func releaseStop(ctx context.Context, env *ctl.Env, q *stopQuestion) error {
 			return err
 		}
 		return env.PrintResponse(resp, func(w *output.Printer) {
-			w.Printf("released %s\n", output.Plural(uint64(resp.Released), "reservation"))
+			w.Printf("released %s\n", plural.Count(resp.Released, "reservation"))
 		})
 	})
 }
@@ -141,10 +143,8 @@ func awaitStopVerdict(ctx context.Context, env *ctl.Env, q *stopQuestion) (*meta
 			env.Err.Printf("waiting: %s\n", reason)
 			said = reason
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, min(time.Until(end), statuscmd.PollInterval)) {
 			return nil, ctx.Err()
-		case <-time.After(min(time.Until(end), statuscmd.PollInterval)):
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/tablearg"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/usage"
+	"github.com/metasrv/metasrv/internal/plural"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -41,7 +42,7 @@ func tableAlterCommand(env *ctl.Env) *cobra.Command {
 				}
 				t := resp.GetTable()
 				w.Printf("Table %s has %s, and schema version %d.\n",
-					describe.TableName(t.GetTableName()), output.Plural(uint64(len(t.GetSchema().GetColumns())), "column"), t.GetSchemaVersion())
+					describe.TableName(t.GetTableName()), plural.Count(len(t.GetSchema().GetColumns()), "column"), t.GetSchemaVersion())
 			})
 		})
 	run := cmd.RunE
@@ -112,7 +113,7 @@ func describeTableChange(c *metasrvpb.TableChange) output.SafeText {
 	case c.GetRenameTable() != nil:
 		return output.Textf("Renamed the table to %s", c.GetRenameTable().NewName)
 	case c.GetMinInSyncReplicas() > 0:
-		return output.Textf("Writes need %s", output.Plural(uint64(c.GetMinInSyncReplicas()), "in-sync replica"))
+		return output.Textf("Writes need %s", plural.Count(c.GetMinInSyncReplicas(), "in-sync replica"))
 	case schema.IsMinInSync(c):
 		return output.Textf("The table follows the cluster's min-in-sync-replicas")
 	case c.GetSetOption() != nil:

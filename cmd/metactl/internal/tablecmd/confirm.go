@@ -8,8 +8,8 @@ import (
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/change"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
-	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/tablearg"
+	"github.com/metasrv/metasrv/internal/plural"
 )
 
 // confirmTable asks for the name of a table, and returns the id that the table had before the
@@ -18,7 +18,7 @@ func confirmTable(ctx context.Context, env *ctl.Env, name metasrv.TableName, ask
 	err = env.WithClientTimeout(ctx, func(ctx context.Context, c *client.Client) error {
 		_, route, err := tablearg.FetchRoute(ctx, env, c, name)
 		if id = route.GetTable().GetId(); err == nil {
-			ask(fmt.Sprintf("%s (id %d, %s)", name, id, output.Plural(uint64(len(route.RegionRoutes)), "region")))
+			ask(fmt.Sprintf("%s (id %d, %s)", name, id, plural.Count(len(route.RegionRoutes), "region")))
 		}
 		return err
 	})

@@ -8,6 +8,7 @@ import (
 	"github.com/metasrv/metasrv/catalog/schema"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
+	"github.com/metasrv/metasrv/internal/plural"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -34,7 +35,7 @@ func addLimitRows(ctx context.Context, c *client.Client, g *output.Grid, t *meta
 	addRow("Read limit", schema.OptionMaxRCUs, "RCU/s", stats.GetReadLimit())
 	addRow("Write limit", schema.OptionMaxWCUs, "WCU/s", stats.GetWriteLimit())
 	if nodes := stats.GetUnlimitedNodeIds(); len(nodes) > 0 {
-		g.Row("Not enforced by", fmt.Sprintf("%s, such as node %d", output.Plural(uint64(len(nodes)), "datanode"), nodes[0]))
+		g.Row("Not enforced by", fmt.Sprintf("%s, such as node %d", plural.Count(len(nodes), "datanode"), nodes[0]))
 	}
 }
 

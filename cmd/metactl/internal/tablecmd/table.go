@@ -21,6 +21,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/parse"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/tablearg"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/usage"
+	"github.com/metasrv/metasrv/internal/plural"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -148,7 +149,7 @@ func getTable(ctx context.Context, env *ctl.Env, c *client.Client, name metasrv.
 		g.Row("Time index", t.GetSchema().GetTimeIndex())
 		g.Row("Options", output.KeyValues(t.GetSchema().GetOptions()))
 		if n := resp.GetMinInSyncReplicas(); n > 0 {
-			g.Row("Writes need", output.Plural(uint64(n), "in-sync replica"))
+			g.Row("Writes need", plural.Count(n, "in-sync replica"))
 		}
 		addLimitRows(ctx, c, g, t)
 		if store := t.GetSharedStoreId(); store != 0 {
@@ -264,6 +265,6 @@ func dropTable(ctx context.Context, env *ctl.Env, c *client.Client, name metasrv
 				return
 			}
 		}
-		w.Printf("dropped table %s, id %d; the datanodes delete its %s now\n", name, id, output.Plural(regions, "region"))
+		w.Printf("dropped table %s, id %d; the datanodes delete its %s now\n", name, id, plural.Count(regions, "region"))
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/describe"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
+	"github.com/metasrv/metasrv/internal/plural"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -129,15 +130,15 @@ func omittedRowsLine(n int, noun string) string {
 	if n == 0 {
 		return ""
 	}
-	return fmt.Sprintf("… and %s", output.Plural(uint64(n), "more "+noun))
+	return fmt.Sprintf("… and %s", plural.Count(n, "more "+noun))
 }
 
 func (l *topSnapshot) summary() string {
 	s := l.stats
 	at := l.nodes.GetHeader().GetMember()
 	return fmt.Sprintf("from %s · nodes: %d live, %d suspect, %d down%s · %s, %s · %s RCU/s, %s WCU/s",
-		at, s.GetLiveNodes(), s.GetSuspectNodes(), s.GetDownNodes(), describe.UnknownNodes(s), output.Plural(s.GetTables(), "table"),
-		output.Plural(s.GetRegions(), "region"),
+		at, s.GetLiveNodes(), s.GetSuspectNodes(), s.GetDownNodes(), describe.UnknownNodes(s), plural.Count(s.GetTables(), "table"),
+		plural.Count(s.GetRegions(), "region"),
 		output.Rate(s.GetRcusPerSecond()), output.Rate(s.GetWcusPerSecond()))
 }
 

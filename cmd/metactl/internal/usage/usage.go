@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/metasrv/metasrv/cmd/internal/cli"
-	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
+	"github.com/metasrv/metasrv/internal/plural"
 )
 
 // Error means that metactl does not understand the command line.
@@ -53,7 +53,7 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 func Args(check cobra.PositionalArgs, want string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if err := check(cmd, args); err != nil {
-			return Errorf("%q takes %s, not %s", cmd.CommandPath(), want, output.Plural(uint64(len(args)), "argument"))
+			return Errorf("%q takes %s, not %s", cmd.CommandPath(), want, plural.Count(len(args), "argument"))
 		}
 		return nil
 	}

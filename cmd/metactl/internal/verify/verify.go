@@ -11,6 +11,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
+	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -55,10 +56,8 @@ func (r Run) Regions(ctx context.Context, ids []uint64) (*metasrvpb.VerifyRegion
 // await polls until no region is pending, or r.Wait has passed.
 func (r Run) await(ctx context.Context, regions []*metasrvpb.RegionVerification) ([]*metasrvpb.RegionVerification, error) {
 	for began := time.Now(); count(regions, pending) > 0 && time.Since(began) < r.Wait; {
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, pollInterval) {
 			return nil, ctx.Err()
-		case <-time.After(pollInterval):
 		}
 		limited, cancel := context.WithTimeout(ctx, r.Timeout)
 		checked, err := r.Cluster.CheckVerification(limited, &metasrvpb.CheckVerificationRequest{Regions: regions})
