@@ -103,7 +103,8 @@ func (s selection) sample(change *source.Change) selection {
 	// The checksum spreads the sample over the files, and changes it little when tests are added.
 	rank := func(t source.Test) int64 {
 		sum := int64(crc32.ChecksumIEEE([]byte(t.Name)))
-		if change.Touches(t.File) || change.Touches(strings.TrimSuffix(t.File, "_test.go")+".go") {
+		dir, name := path.Split(strings.TrimSuffix(t.File, "_test.go") + ".go")
+		if change.Touches(t.File) || change.Touches(dir+name) || change.Touches(dir+"internal/*/"+name) {
 			return -sum
 		}
 		return sum
