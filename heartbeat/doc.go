@@ -1,7 +1,7 @@
 // Package heartbeat manages node registrations, the nodes' latest reports, and leases.
 //
 // Registrations are part of the replicated state. The REGISTER_NODE command registers a process and
-// assigns it an incarnation. Node, Nodes and Incarnation read the records. A heartbeat proposes
+// assigns it an incarnation. Node, Nodes and Registration read the records. A heartbeat proposes
 // that command only if the registration has changed.
 //
 // Reports are kept in the metasrv leader's memory, for one term. Tracker holds each node's last

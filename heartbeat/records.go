@@ -11,7 +11,7 @@ import (
 )
 
 // Registrations caches decoded node registrations, to speed up the many lookups during table
-// creation.
+// creation. It is not safe for concurrent use.
 type Registrations = registry.Registrations
 
 // Limits, command versions and key prefixes of the records. Package [registry] describes them.
@@ -25,7 +25,10 @@ const (
 	GroupPrefix             = registry.GroupPrefix
 )
 
-// NewApplier returns the state machine handlers for the node and group commands.
+// NewApplier returns the state machine handlers for the node and group commands. CHANGE_GROUP
+// returns a ChangeGroupResult, and FORGET_NODES a ForgetNodesResult. CONFIRM_ADDRESSES and
+// STORE_WATERMARKS return nothing, and ASSIGN_NODE_ID an AssignNodeIdResult. The other commands
+// return a RegisterNodeResult.
 func NewApplier() state.Applier { return registry.NewApplier() }
 
 // HasUnannouncedAddress reports whether the node's current address may not have been propagated to
@@ -34,13 +37,14 @@ func HasUnannouncedAddress(record *storagepb.NodeRecord) bool {
 	return registry.HasUnannouncedAddress(record)
 }
 
-// SetDrain sets the node's drain state within tx, and returns the previous state.
+// SetDrain sets the node's drain state within tx, and returns the previous state. It returns
+// ErrNodeNotFound if the node is not registered.
 func SetDrain(tx state.Tx, id metasrv.NodeID, drain metasrvpb.NodeDrain) (before metasrvpb.NodeDrain, err error) {
 	return registry.SetDrain(tx, id, drain)
 }
 
 // Remove deletes the node's registration within tx, and leaves a tombstone so that its id is never
-// reused.
+// reused. It returns ErrNodeNotFound if the node is not registered.
 func Remove(tx state.Tx, id metasrv.NodeID) error { return registry.Remove(tx, id) }
 
 // Removed reports whether the node was permanently removed from the cluster.
@@ -51,7 +55,9 @@ func NodeByName(v state.View, role metasrvpb.NodeRole, name string) (metasrv.Nod
 	return registry.NodeByName(v, role, name)
 }
 
-// RestoreHook advances node incarnations, group epochs and group versions after a restore.
+// RestoreHook advances node incarnations, group epochs and group versions after a restore. They
+// must exceed all values issued since the backup, because nodes ignore values lower than ones they
+// have seen. It also advances the node ids that metasrv assigns.
 func RestoreHook(tx state.Tx) error { return registry.RestoreHook(tx) }
 
 // EarlierStorages returns the UUIDs of the node's previous data folders that metasrv would still
@@ -70,28 +76,34 @@ func Node(v state.View, id metasrv.NodeID) (*storagepb.NodeRecord, error) {
 }
 
 // EncodedNode returns the encoded record of the given node, or nil if the node is not registered.
+// Caches can compare the bytes to detect that the record has changed.
 func EncodedNode(v state.View, id metasrv.NodeID) []byte { return registry.EncodedNode(v, id) }
 
-// Address extracts the node's address from an encoded NodeRecord, without decoding the rest.
+// Address extracts the node's address from an encoded NodeRecord, without decoding the rest. It
+// returns "" if there is none.
 func Address(value []byte) string { return registry.Address(value) }
 
-// Nodes returns the records of all registered nodes, sorted by id.
+// Nodes returns the records of all registered nodes, sorted by id. It decodes every record. In the
+// metasrv leader, Tracker.Nodes is cheaper.
 func Nodes(v state.View) ([]*storagepb.NodeRecord, error) { return registry.Nodes(v) }
 
-// EachNode is like Nodes, but decodes one record at a time.
+// EachNode is like Nodes, but decodes one record at a time. The iteration stops after an error.
 func EachNode(v state.View) iter.Seq2[*storagepb.NodeRecord, error] { return registry.EachNode(v) }
 
-// DecodeNodeChange decodes the old and new node records in c.
+// DecodeNodeChange decodes the old and new node records in c. A record that doesn't exist is nil.
+// ok is false if c's key is not a node key.
 func DecodeNodeChange(c *state.Change) (before, after *storagepb.NodeRecord, ok bool, err error) {
 	return registry.DecodeNodeChange(c)
 }
 
-// Registration returns a summary of the node's record, or false if the node is not registered.
+// Registration returns a summary of the node's record, or false if the node is not registered. It
+// decodes only the needed fields, because table creation calls it for every replica.
 func Registration(v state.View, id metasrv.NodeID) (metasrv.Registration, bool) {
 	return registry.Registration(v, id)
 }
 
-// RegistrationIn extracts a Registration from an encoded NodeRecord.
+// RegistrationIn extracts a Registration from an encoded NodeRecord. It leaves GroupWriter unset,
+// because the writer is stored in the group's record.
 func RegistrationIn(value []byte) metasrv.Registration { return registry.RegistrationIn(value) }
 
 // RoleOf returns the node's role, which defaults to datanode.
@@ -100,7 +112,7 @@ func RoleOf(record *storagepb.NodeRecord) metasrvpb.NodeRole { return registry.R
 // Group returns the record of a group, or ErrGroupNotFound.
 func Group(v state.View, name string) (*storagepb.GroupRecord, error) { return registry.Group(v, name) }
 
-// Groups iterates over all group records, sorted by name.
+// Groups iterates over all group records, sorted by name. The iteration stops after an error.
 func Groups(v state.View) iter.Seq2[*storagepb.GroupRecord, error] { return registry.Groups(v) }
 
 // AnyGroup reports whether at least one datanode group exists.

@@ -19,6 +19,7 @@ import (
 // Tracker holds the latest reports and the leases of all nodes, on the metasrv leader. Each term
 // starts with an empty Tracker. It is safe for concurrent use. Times passed to its methods must
 // come from a monotonic clock.
+//
 // Tracker is a facade for the packages below heartbeat/internal.
 type Tracker struct {
 	term uint64

@@ -26,7 +26,7 @@ type AddressBook struct {
 	nodes   *nodes.Table
 	records *registry.RecordCache
 
-	// streams maps each address to the open *stream of its datanode.
+	// streams maps each address to the open *nodes.Stream of its datanode.
 	streams    sync.Map
 	wrongAddrs wrongAddresses
 }

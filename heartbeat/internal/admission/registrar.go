@@ -56,7 +56,7 @@ func (r *Registrar) BlockSilentNodes(nodes []*storagepb.SilentNode, now time.Tim
 	for _, n := range nodes {
 		id := metasrv.NodeID(n.NodeId)
 		r.nodes.Block(id)
-		// Recheck after blocking the node. connect checks the block under the node's mutex, so a
+		// Recheck after blocking the node. Connect checks the block under the node's mutex, so a
 		// concurrent connection is either rejected or seen here.
 		if r.nodes.SilenceOf(id, now) < silence {
 			r.nodes.Unblock(id)

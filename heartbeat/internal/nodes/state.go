@@ -58,7 +58,10 @@ func (ns *State) beginProcess(incarnation metasrv.Incarnation) {
 // WithholdLease excludes region from future leases, and returns the expiry of its last lease. The
 // node is locked.
 func (ns *State) WithholdLease(region metasrv.RegionID) time.Time {
-	until := ns.Comparison.LeasedUntil(region)
+	until, nested := ns.Leases.WithheldUntil(region)
+	if !nested {
+		until = ns.Comparison.LeasedUntil(region)
+	}
 	if ns.stream == nil || ns.StoppingSince.IsZero() {
 		return ns.Leases.Withhold(region, until, false, 0)
 	}
@@ -106,13 +109,14 @@ func (ns *State) SetExpectedDigest(e *reconcile.ExpectedDigest) {
 	ns.MarkGroupChanged()
 }
 
-// MarkGroupChanged marks the group as changed, and wakes the node's stream.
+// MarkGroupChanged marks the group as changed, and wakes the node's stream. The node is locked.
 func (ns *State) MarkGroupChanged() {
 	ns.Group.Changed = true
 	ns.WakeStream()
 }
 
-// WakeStream notifies the node's stream, without blocking, that a comparison is pending.
+// WakeStream notifies the node's stream, without blocking, that a comparison is pending. The node
+// is locked.
 func (ns *State) WakeStream() {
 	if ns.stream != nil {
 		ns.stream.Signal()

@@ -112,8 +112,8 @@ func (t *Table) Update(node metasrv.NodeID, change func(*State)) {
 	change(ns)
 }
 
-// All iterates over the nodes, with the table locked for reading. The loop must not call other
-// methods of the table.
+// All iterates over the nodes, with the table locked for reading. The loop must not call
+// methods that lock the table.
 func (t *Table) All(yield func(metasrv.NodeID, *State) bool) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -138,7 +138,7 @@ func (t *Table) Len() int {
 	return len(t.byID)
 }
 
-// Block rejects new streams from the given node until unblock is called.
+// Block rejects new streams from the given node until Unblock is called.
 func (t *Table) Block(id metasrv.NodeID) { t.blocked.Store(id, true) }
 
 // Unblock lets a blocked node connect again.

@@ -129,7 +129,7 @@ const MaxInstructions = 1024
 // Result holds the lease and the instructions to send in a heartbeat response.
 type Result struct {
 	// Granted is true if the node gets a lease, and Lease is its duration. It covers all regions
-	// that the node reports leading, except those in ungranted.
+	// that the node reports leading, except those in Ungranted.
 	Granted   bool
 	Lease     time.Duration
 	Ungranted []*metasrvpb.ReplicaRef

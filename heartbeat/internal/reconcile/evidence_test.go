@@ -29,7 +29,8 @@ func TestDropEndsDuringAFullComparison(t *testing.T) {
 	drop := &metasrvpb.Instruction_DropRegion{DropRegion: &metasrvpb.DropRegion{RegionId: uint64(region), ReplicaId: 1}}
 	c.holdDrops(region.Table(), reported.Replicas, []*metasrvpb.Instruction{{Instruction: drop}})
 	c.ScheduleFull()
-	reported.RecordStats(timing.Config{Interval: time.Second}, time.Now(), &metasrvpb.HeartbeatRequest{}, true)
+	changed, _ := reported.RecordStats(timing.Config{Interval: time.Second}, time.Now(), &metasrvpb.HeartbeatRequest{}, true)
+	c.MarkReportsChanged(changed)
 	if err := c.CompareTables(c.GuardDrops(agreeingRules{}), nil, Reporter{}, time.Now(), &Result{}); err != nil || len(c.heldDrops) > 0 {
 		t.Errorf("an empty node keeps %v (%v)", c.heldDrops, err)
 	}

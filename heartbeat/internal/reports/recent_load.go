@@ -53,7 +53,7 @@ func (a *movingAverage) add(now LoadTime, reads, writes float64) {
 	a.reads, a.writes, a.updatedAt = float32(oldReads+reads), float32(oldWrites+writes), now
 }
 
-// recordRecentLoad adds the stats of req to the moving averages. n.replicas must have these stats.
+// recordRecentLoad adds the stats of req to the moving averages. n.Replicas must have these stats.
 // elapsed is the time since the previous report, or 0.
 func (n *Node) recordRecentLoad(req *metasrvpb.HeartbeatRequest, full bool, elapsed, period time.Duration) {
 	began := n.Load.Now()

@@ -16,7 +16,7 @@ import (
 // or its result. A node doesn't start a running task over.
 const StoreTaskPeriod = 5 * time.Second
 
-// StoreTasks has the StoreTasks that wait for their results.
+// StoreTasks has the tasks that wait for their results.
 type StoreTasks struct {
 	mu    sync.Mutex
 	calls []*storeTaskCall

@@ -26,7 +26,7 @@ func (s *delaySample) add(delay time.Duration) {
 	s.longest = max(s.longest, delay)
 }
 
-// Begin records that work on a heartbeat starts. The caller must pass the result to end.
+// Begin records that work on a heartbeat starts. The caller must pass the result to End.
 func (m *DelayMeter) Begin() *list.Element {
 	m.mu.Lock()
 	defer m.mu.Unlock()

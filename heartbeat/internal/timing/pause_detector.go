@@ -99,7 +99,7 @@ func (p *PauseDetector) Elapsed(since, now time.Time) time.Duration {
 	return max(0, p.ElapsedWithLag(since, now)-p.Lag())
 }
 
-// ElapsedWithLag is like elapsed, but includes the lag. The lag postpones failover, but must not
+// ElapsedWithLag is like Elapsed, but includes the lag. The lag postpones failover, but must not
 // hide a problem from the health status.
 func (p *PauseDetector) ElapsedWithLag(since, now time.Time) time.Duration {
 	p.mu.Lock()
