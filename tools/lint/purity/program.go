@@ -20,7 +20,8 @@ const (
 // in any other package needs no entry.
 var purePackages = []string{
 	"audit", "auth/...", "catalog/...", "config/...", "kv/...", "lock/...", "procedure/...", "router/...",
-	"internal/events", "internal/quota", "internal/stops", "internal/watermark", "raftfsm/machine/...", "scheduler/decision/...",
+	"heartbeat/internal/registry", "internal/events", "internal/quota", "internal/stops", "internal/watermark",
+	"raftfsm/machine/...", "scheduler/decision/...",
 }
 
 // code is a file, a function, a closure or the declaration of a variable.
