@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/raftfsm/memory"
@@ -84,7 +85,7 @@ func (f *fault) endQuarantine(accept bool) bool {
 		ctx, watching = context.WithCancel(f.ctx)
 		f.acceptLosses() // the call may elect replicas before the goroutine runs
 		f.work.Go(func() {
-			for sleep(ctx, 10*time.Millisecond) {
+			for sleep.For(ctx, 10*time.Millisecond) {
 				f.acceptLosses()
 			}
 		})

@@ -20,6 +20,7 @@ import (
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/frontend"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/sleep"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/machine"
@@ -239,16 +240,7 @@ func (c *cluster) note(format string, args ...any) {
 }
 
 // pause waits for d. It returns false if the cluster ends first.
-func (c *cluster) pause(d time.Duration) bool { return sleep(c.ctx, d) }
-
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
+func (c *cluster) pause(d time.Duration) bool { return sleep.For(c.ctx, d) }
 
 func logger() *slog.Logger {
 	if os.Getenv("METASRV_TEST_LOG") == "" {

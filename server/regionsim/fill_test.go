@@ -8,6 +8,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	kit "github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/internal/sleep"
 	"github.com/metasrv/metasrv/router/partition"
 )
 
@@ -63,7 +64,7 @@ func (s modelStore) Fill(ctx context.Context, f kit.Fill) error {
 		}
 		return nil
 	}))
-	if err != nil || !sleep(ctx, took) {
+	if err != nil || !sleep.For(ctx, took) {
 		return cmp.Or(err, ctx.Err())
 	}
 	next.rows = slices.DeleteFunc(next.rows, func(r row) bool { return !hasHost(f.Keys, r.host) })

@@ -13,6 +13,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	kit "github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/memnet"
 )
@@ -201,7 +202,7 @@ func (p *process) collect(context.Context) (client.HeartbeatReport, error) {
 
 // instruct executes an instruction of metasrv, which takes some time.
 func (p *process) instruct(ctx context.Context, i *metasrvpb.Instruction) error {
-	if p.awaitResume() != nil || !sleep(ctx, 5*time.Millisecond) {
+	if p.awaitResume() != nil || !sleep.For(ctx, 5*time.Millisecond) {
 		return errUnreachable
 	}
 	err := p.locked(func() error { return p.n.refuses })
@@ -227,7 +228,7 @@ func (p *process) isOpen(region uint64) bool { return p.opens[region].IsZero() }
 // to each leader whose lease has expired.
 func (p *process) watch() {
 	defer p.manager.Close()
-	for c, ok := p.n.c, true; ok && p.awaitResume() == nil; ok = sleep(p.ctx, writePause) {
+	for c, ok := p.n.c, true; ok && p.awaitResume() == nil; ok = sleep.For(p.ctx, writePause) {
 		c.mu.Lock()
 		p.checkExpiry()
 		var opened []uint64

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -122,13 +123,13 @@ func (p *process) sync(region uint64) error {
 	for {
 		switch p.faultIn(region) {
 		case diskHangs, filesHang:
-			if sleep(p.ctx, 200*time.Millisecond) {
+			if sleep.For(p.ctx, 200*time.Millisecond) {
 				continue
 			}
 		case diskIsSlow, filesAreSlow:
-			sleep(p.ctx, time.Second)
+			sleep.For(p.ctx, time.Second)
 		case diskLags:
-			sleep(p.ctx, 120*time.Millisecond)
+			sleep.For(p.ctx, 120*time.Millisecond)
 		case filesFail:
 			return syscall.EIO
 		}

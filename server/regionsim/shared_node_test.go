@@ -19,6 +19,7 @@ import (
 	"github.com/metasrv/metasrv/client/datanode/shared"
 	"github.com/metasrv/metasrv/internal/devtools/storetest"
 	"github.com/metasrv/metasrv/internal/objectlog"
+	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/memnet"
 )
@@ -196,7 +197,7 @@ func (p *sharedProcess) intercept(ctx context.Context, call storetest.Call) erro
 		}
 	}
 	var fails bool
-	if c.locked(func() { fails = p.killed || p.n.storeDown }); !sleep(ctx, c.latency) || fails {
+	if c.locked(func() { fails = p.killed || p.n.storeDown }); !sleep.For(ctx, c.latency) || fails {
 		return errStoreDown
 	}
 	if call.Op == storetest.Delete && ctx.Value(mayDelete{}) == nil && !strings.HasPrefix(call.Key, "probes/") {
@@ -226,7 +227,7 @@ func (p *sharedProcess) Create(ctx context.Context, info shared.RegionInfo) erro
 
 func (p *sharedProcess) Open(ctx context.Context, info shared.RegionInfo) (_ *openRegion, err error) {
 	var delay time.Duration
-	if p.n.c.locked(func() { delay, err = p.n.openDelay, p.n.openErr }); !sleep(ctx, delay) || err != nil {
+	if p.n.c.locked(func() { delay, err = p.n.openDelay, p.n.openErr }); !sleep.For(ctx, delay) || err != nil {
 		return nil, errors.Join(err, ctx.Err())
 	}
 	r := &openRegion{info: info, turn: make(chan struct{}, 1), ctx: context.WithValue(ctx, mayDelete{}, true)}

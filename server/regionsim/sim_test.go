@@ -19,6 +19,7 @@ import (
 	"github.com/metasrv/metasrv/client/clienttest"
 	"github.com/metasrv/metasrv/internal/devtools/seed"
 	"github.com/metasrv/metasrv/internal/devtools/suite"
+	"github.com/metasrv/metasrv/internal/sleep"
 )
 
 func TestMain(m *testing.M) {
@@ -102,7 +103,7 @@ const (
 // watchClock ends the process with the stacks of all goroutines if a schedule hangs. seconds counts
 // the simulated time. Call it outside of the simulated time.
 func watchClock(ctx context.Context, name string, seconds *atomic.Int64) {
-	for before := int64(-1); sleep(ctx, hangTimeout); {
+	for before := int64(-1); sleep.For(ctx, hangTimeout); {
 		now := seconds.Load()
 		if lived := time.Duration(now) * time.Second; now == before || lived > maxSimulatedTime {
 			debug.SetTraceback("all")

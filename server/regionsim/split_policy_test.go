@@ -8,6 +8,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	kit "github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router/partition"
 )
@@ -16,7 +17,7 @@ import (
 const scanTime = 4 * time.Second
 
 func (s modelStore) SampleRows(ctx context.Context, region metasrv.RegionID, _ []string, limit int) (keys [][]partition.Value, err error) {
-	sleep(ctx, scanTime)
+	sleep.For(ctx, scanTime)
 	err = s.locked(func() error {
 		r := s.disk.replicas[uint64(region)]
 		if r == nil {

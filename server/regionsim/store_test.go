@@ -9,6 +9,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	kit "github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -202,7 +203,7 @@ func (s modelStore) ProbeDisk() error {
 func (s modelStore) CatchUp(ctx context.Context, f *kit.Follower) (*kit.Ack, error) {
 	c, p := s.n.c, f.Progress()
 	own, _ := s.State(metasrv.RegionID(p.Route.GetRegionId()))
-	if s.awaitResume() != nil || !sleep(ctx, c.latency) {
+	if s.awaitResume() != nil || !sleep.For(ctx, c.latency) {
 		return nil, errUnreachable
 	}
 	to, err := s.dial(p.Peer)
@@ -221,7 +222,7 @@ func (s modelStore) CatchUp(ctx context.Context, f *kit.Follower) (*kit.Ack, err
 	if err == nil && ack.GetLogSequence() < own.LogEnd.Seq {
 		delay = 100 * time.Millisecond // for maxRecords
 	}
-	sleep(ctx, delay)
+	sleep.For(ctx, delay)
 	return ack, cmp.Or(s.awaitResume(), err)
 }
 

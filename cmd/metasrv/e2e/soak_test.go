@@ -23,6 +23,7 @@ import (
 	"github.com/metasrv/metasrv/internal/devtools/seed"
 	"github.com/metasrv/metasrv/internal/devtools/suite"
 	"github.com/metasrv/metasrv/internal/links"
+	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
 )
@@ -171,7 +172,7 @@ func (s *soak) disturb(ctx context.Context) {
 		if s.random.IntN(3) > 0 {
 			i = s.leading(i)
 		}
-		if !sleep(ctx, pause) {
+		if !sleep.For(ctx, pause) {
 			return
 		}
 		fault := soakFaults[kind]
@@ -187,13 +188,13 @@ var soakFaults = []struct {
 }{
 	{"kill -9", func(ctx context.Context, s *soak, i int, _ *member, lasts time.Duration) {
 		s.kill(s.members[i])
-		sleep(ctx, lasts)
+		sleep.For(ctx, lasts)
 		s.begin(i)
 	}},
 	{"SIGTERM", func(ctx context.Context, s *soak, i int, _ *member, lasts time.Duration) {
 		_ = s.members[i].Signal(syscall.SIGTERM)
 		<-s.members[i].Done()
-		sleep(ctx, lasts/4)
+		sleep.For(ctx, lasts/4)
 		s.begin(i)
 	}},
 	{"SIGTERM of all", func(ctx context.Context, s *soak, _ int, _ *member, lasts time.Duration) {
@@ -203,14 +204,14 @@ var soakFaults = []struct {
 		for _, m := range s.members {
 			<-m.Done()
 		}
-		sleep(ctx, lasts/4)
+		sleep.For(ctx, lasts/4)
 		for i := range s.members {
 			s.begin(i)
 		}
 	}},
 	{"SIGSTOP", func(ctx context.Context, s *soak, i int, _ *member, lasts time.Duration) {
 		_ = s.members[i].Signal(syscall.SIGSTOP)
-		sleep(ctx, lasts)
+		sleep.For(ctx, lasts)
 		_ = s.members[i].Signal(syscall.SIGCONT)
 	}},
 	{"links held", func(ctx context.Context, s *soak, i int, _ *member, lasts time.Duration) {
@@ -218,7 +219,7 @@ var soakFaults = []struct {
 			s.links.PauseTraffic(s.members[i].id, other.id)
 			s.links.PauseTraffic(other.id, s.members[i].id)
 		}
-		sleep(ctx, lasts)
+		sleep.For(ctx, lasts)
 		for _, other := range s.members {
 			s.links.ResumeTraffic(s.members[i].id, other.id)
 			s.links.ResumeTraffic(other.id, s.members[i].id)
@@ -226,7 +227,7 @@ var soakFaults = []struct {
 	}},
 	{"link held one way", func(ctx context.Context, s *soak, i int, peer *member, lasts time.Duration) {
 		s.links.PauseTraffic(s.members[i].id, peer.id)
-		sleep(ctx, lasts)
+		sleep.For(ctx, lasts)
 		s.links.ResumeTraffic(s.members[i].id, peer.id)
 	}},
 	{"slow disk", func(ctx context.Context, s *soak, i int, _ *member, lasts time.Duration) {
@@ -253,7 +254,7 @@ var soakFaults = []struct {
 		for _, m := range s.members {
 			s.kill(m)
 		}
-		sleep(ctx, lasts/4)
+		sleep.For(ctx, lasts/4)
 		for i := range s.members {
 			s.begin(i)
 		}
@@ -266,7 +267,7 @@ func (s *soak) slowDisks(ctx context.Context, lasts time.Duration, members ...*m
 		m.disk.slow.Store(true)
 		defer m.disk.slow.Store(false)
 	}
-	sleep(ctx, lasts)
+	sleep.For(ctx, lasts)
 }
 
 // leading returns the index of the metasrv leader, according to the first member that responds. If
@@ -298,14 +299,4 @@ func outDir() string {
 		return dir
 	}
 	return filepath.Join(os.TempDir(), "metasrv-linear")
-}
-
-// sleep returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
