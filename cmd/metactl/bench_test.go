@@ -6,25 +6,27 @@ import (
 	"encoding/json"
 	"os"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/ctltest"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/failure"
 	"github.com/metasrv/metasrv/internal/devtools/suite"
 	"github.com/metasrv/metasrv/internal/loadgen"
+	"github.com/metasrv/metasrv/internal/sleep"
 )
 
-// runBench runs one measurement against a fake cluster.
-func runBench(ctx context.Context, t *testing.T, c *fakeCluster, args ...string) (report loadgen.Report, stderr string, code int) {
+// benchTarget is a fake cluster or a real member.
+type benchTarget interface{ endpoints() string }
+
+// runBench runs one measurement.
+func runBench(ctx context.Context, t *testing.T, c benchTarget, args ...string) (report loadgen.Report, stderr string, code int) {
 	t.Helper()
 	var out, errOut bytes.Buffer
-	var endpoints []string
-	for _, m := range c.members {
-		endpoints = append(endpoints, m.addr)
-	}
-	args = append([]string{"bench"}, append(args, "-o", "json", "--endpoints", strings.Join(endpoints, ","))...)
+	args = append([]string{"bench"}, append(args, "-o", "json", "--endpoints", c.endpoints())...)
 	code = run(ctx, ctltest.NewEnv(ctl.Streams{In: strings.NewReader(""), Out: &out, Err: &errOut}), args, os.Getenv)
 	if out.Len() > 0 {
 		if err := json.Unmarshal(out.Bytes(), &report); err != nil {
@@ -40,13 +42,23 @@ func fakeForBench(t *testing.T) *fakeCluster {
 	return c
 }
 
+func memberForBench(t *testing.T) *realMember {
+	t.Helper()
+	m, err := startMember(t)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return m
+}
+
 func TestBenchPutCleansUp(t *testing.T) {
-	c := fakeForBench(t)
+	t.Parallel()
+	c := memberForBench(t)
 	report, says, code := runBench(t.Context(), t, c, "put", "--yes", "--clients", "4", "--count", "200", "--keys", "50")
 	if code != 0 || report.Operations != 200 || len(report.Errors) != 0 || report.LatencyMS.P50 <= 0 {
 		t.Errorf("exit code %d, report %+v, says %s", code, report, says)
 	}
-	if keys := c.store.keys(); len(keys) > 0 || len(report.LeftBehind) > 0 {
+	if keys := c.keys(t); len(keys) > 0 || len(report.LeftBehind) > 0 {
 		t.Errorf("left behind %q, said %q", keys, report.LeftBehind)
 	}
 	if want := `Writes up to 50 keys "metactl-bench/"… with values of 256 bytes, and deletes all keys under that prefix afterwards.`; !strings.Contains(says, want) {
@@ -55,9 +67,10 @@ func TestBenchPutCleansUp(t *testing.T) {
 }
 
 func TestBenchNamesWhatItKeeps(t *testing.T) {
-	c := fakeForBench(t)
+	t.Parallel()
+	c := memberForBench(t)
 	report, _, code := runBench(t.Context(), t, c, "put", "--yes", "--keep", "--clients", "1", "--count", "5", "--prefix", "mine/")
-	if keys := c.store.keys(); code != 0 || len(keys) == 0 || !strings.HasPrefix(keys[0], "mine/") {
+	if keys := c.keys(t); code != 0 || len(keys) == 0 || !strings.HasPrefix(keys[0], "mine/") {
 		t.Errorf("exit code %d, keys %q", code, keys)
 	}
 	if len(report.LeftBehind) != 1 || !strings.Contains(report.LeftBehind[0], `"mine/"`) {
@@ -66,18 +79,22 @@ func TestBenchNamesWhatItKeeps(t *testing.T) {
 }
 
 func TestBenchAfterAnInterruptionCleansUp(t *testing.T) {
-	c := fakeForBench(t)
+	t.Parallel()
+	c := memberForBench(t)
 	ctx, interrupt := context.WithCancel(t.Context())
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
 	defer interrupt()
-	c.store.afterPut = func(puts int) error {
-		if puts == 20 {
-			interrupt()
+	watcher.Go(func() {
+		for sleep.For(ctx, 10*time.Millisecond) {
+			if len(c.keys(t)) >= 20 {
+				interrupt()
+			}
 		}
-		return nil
-	}
+	})
 	report, says, code := runBench(ctx, t, c, "put", "--yes", "--clients", "2", "--duration", "1m", "--warmup", "0")
-	if code != 0 || report.Operations < 10 || len(c.store.keys()) > 0 {
-		t.Errorf("exit code %d, %d operations, keys %q, says %s", code, report.Operations, c.store.keys(), says)
+	if code != 0 || report.Operations < 10 || len(c.keys(t)) > 0 {
+		t.Errorf("exit code %d, %d operations, keys %q, says %s", code, report.Operations, c.keys(t), says)
 	}
 }
 
@@ -87,17 +104,18 @@ func TestBenchRefusesUnsafeRuns(t *testing.T) {
 	if code != failure.ExitUsage || !strings.Contains(says, "the cluster is in use (it has 3 nodes, 3 tables)") || !strings.Contains(says, "--yes") {
 		t.Errorf("in use: exit code %d, says %s", code, says)
 	}
-	if c.store.puts > 0 {
-		t.Errorf("%d puts", c.store.puts)
+	if c.store.puts.Load() > 0 {
+		t.Errorf("%d puts", c.store.puts.Load())
 	}
-	c.empty.Store(true)
-	c.store.values = map[string][]byte{"app/x": []byte("theirs")}
-	if _, says, code := runBench(t.Context(), t, c, "put"); code != failure.ExitUsage || !strings.Contains(says, `it has keys such as "app/x"`) {
-		t.Errorf("with keys only: exit code %d, says %s", code, says)
-	}
-	c.store.values = nil
-	if _, says, code := runBench(t.Context(), t, c, "put", "--clients", "1", "--count", "5"); code != 0 {
+	m := memberForBench(t)
+	if _, says, code := runBench(t.Context(), t, m, "put", "--clients", "1", "--count", "5"); code != 0 {
 		t.Errorf("empty: exit code %d, says %s", code, says)
+	}
+	if _, says, code := runApp(t, "kv", "put", "app/x", "theirs", "--endpoints", m.addr); code != 0 {
+		t.Fatal(says)
+	}
+	if _, says, code := runBench(t.Context(), t, m, "put"); code != failure.ExitUsage || !strings.Contains(says, `it has keys such as "app/x"`) {
+		t.Errorf("with keys only: exit code %d, says %s", code, says)
 	}
 }
 
@@ -144,7 +162,7 @@ func TestBenchGivesUpOnAMemberThatHangs(t *testing.T) {
 	}
 }
 
-func TestBenchRangeReadsWhatItWrote(t *testing.T) {
+func TestBenchRangeAsksAllMembers(t *testing.T) {
 	c := fakeForBench(t)
 	for _, level := range []string{"linearizable", "stale"} {
 		report, says, code := runBench(t.Context(), t, c, "range", "--yes", "--read-level", level, "--members", "all",
@@ -154,7 +172,16 @@ func TestBenchRangeReadsWhatItWrote(t *testing.T) {
 			t.Errorf("%s: exit code %d, report %+v, says %s", level, code, report, says)
 		}
 	}
-	report, says, code := runBench(t.Context(), t, c, "range", "--yes", "--fill=false", "--clients", "1", "--count", "3")
+}
+
+func TestBenchRangeReadsWhatItWrote(t *testing.T) {
+	t.Parallel()
+	c := memberForBench(t)
+	report, says, code := runBench(t.Context(), t, c, "range", "--yes", "--clients", "4", "--keys", "20", "--count", "200")
+	if code != 0 || report.Operations != 200 {
+		t.Errorf("exit code %d, report %+v, says %s", code, report, says)
+	}
+	report, says, code = runBench(t.Context(), t, c, "range", "--yes", "--fill=false", "--clients", "1", "--count", "3")
 	if code != 0 || report.Errors["the key does not exist"] != 3 {
 		t.Errorf("without keys: exit code %d, report %+v, says %s", code, report, says)
 	}

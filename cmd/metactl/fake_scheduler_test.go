@@ -2,12 +2,9 @@ package main
 
 import (
 	"context"
-	"slices"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc/codes"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/ctltest"
@@ -15,31 +12,22 @@ import (
 	"github.com/metasrv/metasrv/scheduler/capacity"
 )
 
-// fakeScheduler responds with fixed decisions. It keeps the settings that are made.
+// fakeScheduler responds with fixed decisions and settings.
 type fakeScheduler struct {
 	metasrvpb.UnimplementedSchedulerServer
 	*fakeMember
 }
 
-// fakeSettings are the settings of the scheduler.
-type fakeSettings struct {
-	mu  sync.Mutex
-	set *metasrvpb.SchedulerSettings
-}
-
-func (s *fakeSettings) get() *metasrvpb.SchedulerSettings {
-	if s.set == nil {
-		s.set = &metasrvpb.SchedulerSettings{
-			Policies: []*metasrvpb.PolicySetting{
-				{Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE, Mode: metasrvpb.PolicyMode_POLICY_MODE_AUTO},
-				{Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF, Mode: metasrvpb.PolicyMode_POLICY_MODE_ADVISE,
-					Reason: "3 of its last 5 changes failed", SetBack: true},
-			},
-			CopiesPerNode: 2, MoveRestMs: 14_400_000, LeaderRestMs: 3_600_000,
-			AddNodeAheadMs: 21_600_000, RemoveNodePastMs: 604_800_000, AddNodeRestMs: 1_800_000, RemoveNodeRestMs: 86_400_000,
-		}
+func fakeSettings() *metasrvpb.SchedulerSettings {
+	return &metasrvpb.SchedulerSettings{
+		Policies: []*metasrvpb.PolicySetting{
+			{Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE, Mode: metasrvpb.PolicyMode_POLICY_MODE_AUTO},
+			{Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF, Mode: metasrvpb.PolicyMode_POLICY_MODE_ADVISE,
+				Reason: "3 of its last 5 changes failed", SetBack: true},
+		},
+		CopiesPerNode: 2, MoveRestMs: 14_400_000, LeaderRestMs: 3_600_000,
+		AddNodeAheadMs: 21_600_000, RemoveNodePastMs: 604_800_000, AddNodeRestMs: 1_800_000, RemoveNodeRestMs: 86_400_000,
 	}
-	return proto.CloneOf(s.set)
 }
 
 func fakeDecisions() []*metasrvpb.Decision {
@@ -79,10 +67,11 @@ func (m fakeScheduler) GetScheduler(_ context.Context, r *metasrvpb.GetScheduler
 	if err := m.refuse(r.Header); err != nil {
 		return nil, err
 	}
-	m.cluster.scheduler.mu.Lock()
-	defer m.cluster.scheduler.mu.Unlock()
 	resp := &metasrvpb.GetSchedulerResponse{
-		Header: m.header(), Settings: m.cluster.scheduler.get(), Balance: &metasrvpb.LoadBalance{MeanUtilisation: 0.58, Spread: 0.21},
+		Header: m.header(), Settings: fakeSettings(), Balance: &metasrvpb.LoadBalance{MeanUtilisation: 0.58, Spread: 0.21},
+	}
+	if m.cluster.state == "paused" {
+		resp.Settings.Pause = &metasrvpb.SchedulerPause{SinceMs: fakeCreated, DurationMs: 7_200_000, Reason: "load test"}
 	}
 	for _, p := range resp.Settings.Policies {
 		resp.Policies = append(resp.Policies, &metasrvpb.PolicyStatus{Policy: p.Policy, Mode: p.Mode, Reason: p.Reason, SetBack: p.SetBack})
@@ -93,60 +82,9 @@ func (m fakeScheduler) GetScheduler(_ context.Context, r *metasrvpb.GetScheduler
 	return resp, nil
 }
 
+// ConfigureScheduler accepts every change, and keeps none.
 func (m fakeScheduler) ConfigureScheduler(_ context.Context, r *metasrvpb.ConfigureSchedulerRequest) (*metasrvpb.ConfigureSchedulerResponse, error) {
-	if err := m.refuse(r.Header); err != nil {
-		return nil, err
-	}
-	m.cluster.scheduler.mu.Lock()
-	defer m.cluster.scheduler.mu.Unlock()
-	s := m.cluster.scheduler.get()
-	switch change := r.GetChange().(type) {
-	case *metasrvpb.ConfigureSchedulerRequest_Policy:
-		i := slices.IndexFunc(s.Policies, func(p *metasrvpb.PolicySetting) bool { return p.Policy == change.Policy.Policy })
-		s.Policies[i] = change.Policy
-	case *metasrvpb.ConfigureSchedulerRequest_Limits:
-		for _, set := range []struct{ to, value *uint32 }{
-			{&s.CopiesPerNode, change.Limits.CopiesPerNode}, {&s.Copies, change.Limits.Copies},
-			{&s.MinDatanodes, change.Limits.MinDatanodes}, {&s.MaxDatanodes, change.Limits.MaxDatanodes},
-		} {
-			if set.value != nil {
-				*set.to = *set.value
-			}
-		}
-		for _, set := range []struct{ to, value *uint64 }{
-			{&s.CopyBytesPerSecond, change.Limits.CopyBytesPerSecond}, {&s.SplitBytes, change.Limits.SplitBytes},
-			{&s.MoveRestMs, change.Limits.MoveRestMs}, {&s.LeaderRestMs, change.Limits.LeaderRestMs},
-			{&s.AddNodeAheadMs, change.Limits.AddNodeAheadMs}, {&s.RemoveNodePastMs, change.Limits.RemoveNodePastMs},
-			{&s.AddNodeRestMs, change.Limits.AddNodeRestMs}, {&s.RemoveNodeRestMs, change.Limits.RemoveNodeRestMs},
-		} {
-			if set.value != nil {
-				*set.to = *set.value
-			}
-		}
-	case *metasrvpb.ConfigureSchedulerRequest_Windows:
-		if !change.Windows.Add {
-			s.Windows = nil
-		}
-		s.Windows = append(s.Windows, change.Windows.Windows...)
-	case *metasrvpb.ConfigureSchedulerRequest_Pause:
-		s.Pause, change.Pause.SinceMs = change.Pause, fakeCreated
-	case *metasrvpb.ConfigureSchedulerRequest_Resume:
-		s.Pause = nil
-	case *metasrvpb.ConfigureSchedulerRequest_ExcludeTable:
-		s.ExcludedTables = append(s.ExcludedTables, change.ExcludeTable)
-	case *metasrvpb.ConfigureSchedulerRequest_IncludeTable:
-		s.ExcludedTables = slices.DeleteFunc(s.ExcludedTables, func(n *metasrvpb.TableName) bool { return proto.Equal(n, change.IncludeTable) })
-	case *metasrvpb.ConfigureSchedulerRequest_Rule:
-		s.Rules = append(s.Rules, change.Rule)
-	case *metasrvpb.ConfigureSchedulerRequest_RemoveRule:
-		before := len(s.Rules)
-		s.Rules = slices.DeleteFunc(s.Rules, func(r *metasrvpb.PlacementRule) bool { return r.Name == change.RemoveRule })
-		if len(s.Rules) == before {
-			return nil, ctltest.StatusOf(codes.InvalidArgument, metasrv.ErrInvalidArgument.With("remove_rule is %q, which is no rule", change.RemoveRule))
-		}
-	}
-	m.cluster.scheduler.set = s
-	return &metasrvpb.ConfigureSchedulerResponse{Header: m.header(), Settings: m.cluster.scheduler.get()}, nil
+	return &metasrvpb.ConfigureSchedulerResponse{Header: m.header(), Settings: fakeSettings()}, m.refuse(r.Header)
 }
 
 func (m fakeScheduler) ListDecisions(_ context.Context, r *metasrvpb.ListDecisionsRequest) (*metasrvpb.ListDecisionsResponse, error) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -31,6 +32,7 @@ type fakeCluster struct {
 	//     ctltest.Timeout
 	//   - broken: healthy, except for the state of the last member
 	//   - lost, unserved: healthy, but some regions can't be written
+	//   - paused: healthy, but the scheduler is paused
 	//   - bootstrapping: the members wait for the last initial member
 	//   - waiting: healthy, but the last member has no state yet
 	//   - fed: healthy, but the last member has only a state that is too late for a comparison
@@ -39,12 +41,7 @@ type fakeCluster struct {
 	dropped []string
 	// leads is the index of the metasrv leader.
 	leads atomic.Int32
-	// empty means that the cluster has no nodes and no tables.
-	empty atomic.Bool
 	store fakeStore
-	// configured is the configuration that was set, or nil.
-	configured atomic.Pointer[metasrvpb.ClusterConfig]
-	scheduler  fakeSettings
 	// profiling, if not nil, makes the members send files for a debug bundle. Each of them sends to
 	// the channel when it has begun a profile, which doesn't end.
 	profiling chan struct{}
@@ -111,7 +108,6 @@ func startCluster(t testing.TB, state string, options ...grpc.ServerOption) *fak
 		metasrvpb.RegisterRouterServer(m.server, fakeRouter{m})
 		metasrvpb.RegisterStoreServer(m.server, fakeStoreService{m})
 		metasrvpb.RegisterMaintenanceServer(m.server, fakeMaintenance{fakeMember: m})
-		metasrvpb.RegisterLockServer(m.server, fakeLocks{fakeMember: m})
 		metasrvpb.RegisterSchedulerServer(m.server, fakeScheduler{fakeMember: m})
 		metasrvpb.RegisterAuditServer(m.server, fakeAudit{fakeMember: m})
 		c.members = append(c.members, m)
@@ -122,6 +118,15 @@ func startCluster(t testing.TB, state string, options ...grpc.ServerOption) *fak
 		}()
 	}
 	return c
+}
+
+// endpoints returns the addresses of all members, as the value of --endpoints.
+func (c *fakeCluster) endpoints() string {
+	var addrs []string
+	for _, m := range c.members {
+		addrs = append(addrs, m.addr)
+	}
+	return strings.Join(addrs, ",")
 }
 
 func (c *fakeCluster) stop() {
@@ -152,7 +157,7 @@ func (c *fakeCluster) delay(
 func (m *fakeMember) leads() bool { return m.index == int(m.cluster.leads.Load()) }
 
 func (c *fakeCluster) isHealthy() bool {
-	return slices.Contains([]string{"healthy", "slow", "broken", "waiting", "fed", "young", "leased", "lost", "unserved", "deaf"}, c.state)
+	return slices.Contains([]string{"healthy", "slow", "broken", "waiting", "fed", "young", "leased", "lost", "unserved", "deaf", "paused"}, c.state)
 }
 
 func (c *fakeCluster) hasLeader() bool { return c.state != "leaderless" && c.state != "bootstrapping" }
@@ -238,9 +243,6 @@ func (m *fakeMember) ListMembers(
 func (m *fakeMember) Stats(_ context.Context, r *metasrvpb.StatsRequest) (*metasrvpb.StatsResponse, error) {
 	if err := m.refuse(r.Header); err != nil {
 		return nil, err
-	}
-	if m.cluster.empty.Load() {
-		return &metasrvpb.StatsResponse{Header: m.header()}, nil
 	}
 	resp := &metasrvpb.StatsResponse{
 		Header: m.header(), Catalogs: 1, Schemas: 2, Tables: 3, Regions: 8, LiveNodes: 2, DownNodes: 1,

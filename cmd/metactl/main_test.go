@@ -20,6 +20,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/clienttest"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/ctltest"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/failure"
@@ -34,7 +36,11 @@ func TestMain(m *testing.M) {
 
 // TestTranscripts runs the transcripts in testdata/script. They can use these commands:
 //
-//	cluster STATE   starts three members, and sets METACTL_ENDPOINTS to their addresses
+//	real-member     starts a real member with one datanode, and sets METACTL_ENDPOINTS
+//	create NAME     creates a table on the real member
+//	upgrade-node    lets the datanode of the real member alter its tables
+//	hold NAME…      takes locks on the real member
+//	cluster STATE   starts three fake members, and sets METACTL_ENDPOINTS to their addresses
 //	lose m2         ends a member, whose port then refuses connections
 //	terminal TEXT   runs the next metactl on a terminal, and types TEXT
 //	meanwhile ARGS… runs another metactl before TEXT is typed
@@ -64,8 +70,10 @@ func TestTranscripts(t *testing.T) {
 			"metactl":   scriptCommand((*scriptEnv).metactl),
 			"dropped":   scriptCommand((*scriptEnv).dropped),
 
-			"real-member": scriptCommand((*scriptEnv).startRealMember),
-			"create":      scriptCommand((*scriptEnv).create),
+			"real-member":  scriptCommand((*scriptEnv).startRealMember),
+			"create":       scriptCommand((*scriptEnv).create),
+			"upgrade-node": scriptCommand((*scriptEnv).upgradeNode),
+			"hold":         scriptCommand((*scriptEnv).hold),
 		},
 	})
 }
@@ -81,8 +89,9 @@ type scriptEnv struct {
 	cluster   *fakeCluster
 	input     *string
 	meanwhile []io.Reader
-	// createTable is set if the transcript has a real member.
-	createTable func(name string) error
+	// client and node are set if the transcript has a real member.
+	client *client.Client
+	node   *clienttest.Datanode
 }
 
 func scriptCommand(f func(*scriptEnv, *testscript.TestScript, bool, []string)) func(*testscript.TestScript, bool, []string) {
@@ -94,11 +103,7 @@ func scriptCommand(f func(*scriptEnv, *testscript.TestScript, bool, []string)) f
 func (s *scriptEnv) start(ts *testscript.TestScript, _ bool, args []string) {
 	s.stop()
 	s.cluster = startCluster(s.t, args[0])
-	var endpoints []string
-	for _, m := range s.cluster.members {
-		endpoints = append(endpoints, m.addr)
-	}
-	ts.Setenv("METACTL_ENDPOINTS", strings.Join(endpoints, ","))
+	ts.Setenv("METACTL_ENDPOINTS", s.cluster.endpoints())
 }
 
 func (s *scriptEnv) stopMember(ts *testscript.TestScript, _ bool, args []string) {
@@ -152,7 +157,7 @@ func (s *scriptEnv) metactl(ts *testscript.TestScript, neg bool, args []string) 
 		st.TerminalSize = func() (int, int, bool) { return width, 25, true }
 	}
 	env := ctltest.NewEnv(st)
-	if s.cluster == nil && s.createTable == nil {
+	if s.cluster == nil && s.client == nil {
 		env.Timeout = ctl.DefaultTimeout // the help shows it
 	}
 	code := run(context.Background(), env, args, ts.Getenv)
