@@ -61,7 +61,8 @@ func TestBenchPutCleansUp(t *testing.T) {
 	if keys := c.keys(t); len(keys) > 0 || len(report.LeftBehind) > 0 {
 		t.Errorf("left behind %q, said %q", keys, report.LeftBehind)
 	}
-	if want := `Writes up to 50 keys "metactl-bench/"… with values of 256 bytes, and deletes all keys under that prefix afterwards.`; !strings.Contains(says, want) {
+	want := `Writes up to 50 keys "metactl-bench/"… with values of 256 bytes, and deletes all keys under that prefix afterwards.`
+	if !strings.Contains(says, want) {
 		t.Errorf("says %q", says)
 	}
 }

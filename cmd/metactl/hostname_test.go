@@ -41,7 +41,8 @@ func TestEndpointAtAnotherPort(t *testing.T) {
 	other := startOtherPort(t)
 	_, says, code := runApp(t, "status", "--endpoints", strings.Join(slices.Concat(c.byName(), []string{other}), ","))
 	want := "metactl: " + other + " " + probe.MsgNoGRPC +
-		" No member of the cluster has this address. If the member was just added, start it. If it was removed or has moved, correct --endpoints or METACTL_ENDPOINTS: " +
+		" No member of the cluster has this address. If the member was just added, start it. " +
+		"If it was removed or has moved, correct --endpoints or METACTL_ENDPOINTS: " +
 		"metactl status --endpoints " + strings.Join(c.byName(), ",") + "\n"
 	if code != failure.ExitDegraded || says != want {
 		t.Errorf("exit code %d, says %q, want %q", code, says, want)

@@ -105,7 +105,8 @@ func findMetasrv() (string, error) {
 	}
 	path, err := exec.LookPath("metasrv")
 	if err != nil {
-		return "", errors.New("the program metasrv is neither in the folder of metactl nor in the PATH. Install it on this machine, which is that of the new member")
+		return "", errors.New("the program metasrv is neither in the folder of metactl nor in the PATH. " +
+			"Install it on this machine, which is that of the new member")
 	}
 	return path, nil
 }

@@ -78,7 +78,8 @@ With - as FILE, the snapshot goes to the standard output, and is verified on its
 	restore := &cobra.Command{
 		Use: "restore FILE", Hidden: true, Args: cobra.ArbitraryArgs, DisableFlagParsing: true,
 		RunE: func(*cobra.Command, []string) error {
-			return usage.Errorf("metactl can't restore a snapshot. Run this on the machine of the new member: metasrv restore FILE --member-id ID --data-dir NEW-FOLDER --raft-addr HOST:PORT")
+			return usage.Errorf("metactl can't restore a snapshot. Run this on the machine of the new member: " +
+				"metasrv restore FILE --member-id ID --data-dir NEW-FOLDER --raft-addr HOST:PORT")
 		},
 	}
 	return usage.Group("snapshot", "Backups of the cluster's state", save, inspect, verify, restore)

@@ -38,10 +38,11 @@ var errorHints = map[string]string{
 	metasrv.ErrDecisionNotFound.Reason:  "List them with: metactl decision list",
 	metasrv.ErrNodesNotHeard.Reason:     "A new metasrv leader waits for the heartbeats of its nodes. Try again in some seconds.",
 	metasrv.ErrTokenNotFound.Reason:     "List them with: metactl token list",
-	metasrv.ErrUnauthenticated.Reason:   "Name the file with your token: --token-file FILE or METACTL_TOKEN_FILE. An admin creates tokens with: metactl token create",
-	metasrv.ErrMemberNotFound.Reason:    "List them with: metactl member list",
-	metasrv.ErrOverloaded.Reason:        "Try again later.",
-	metasrv.ErrOutcomeUnknown.Reason:    "Check whether the change was made before you try again.",
+	metasrv.ErrUnauthenticated.Reason: "Name the file with your token: --token-file FILE or METACTL_TOKEN_FILE. " +
+		"An admin creates tokens with: metactl token create",
+	metasrv.ErrMemberNotFound.Reason: "List them with: metactl member list",
+	metasrv.ErrOverloaded.Reason:     "Try again later.",
+	metasrv.ErrOutcomeUnknown.Reason: "Check whether the change was made before you try again.",
 }
 
 // clusterErrorReasons lists the error reasons that indicate a cluster problem rather than a bad

@@ -151,7 +151,8 @@ func hashProblems(results []hashResult, c hashComparison) []string {
 		case a.Err != nil:
 			faults = append(faults, a.FailureMessage())
 		case len(a.hashesByIndex()) == 0:
-			faults = append(faults, fmt.Sprintf("%s was not compared, because it has no state yet: it waits until it is added to the cluster and has received the state", a.ID))
+			faults = append(faults, fmt.Sprintf("%s was not compared, because it has no state yet: "+
+				"it waits until it is added to the cluster and has received the state", a.ID))
 		case c.hashes[i] == nil:
 			apart = append(apart, a.ID)
 		default:

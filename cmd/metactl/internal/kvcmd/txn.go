@@ -20,7 +20,8 @@ func parseTxn(text string) (*metasrvpb.TxnRequest, error) {
 		line = strings.TrimSpace(line)
 		if line == "" {
 			if section++; section > 2 {
-				return nil, usage.Errorf("line %d: a fourth part begins here; a transaction has three: comparisons, commands if they hold, and commands if not", i+1)
+				return nil, usage.Errorf("line %d: a fourth part begins here; "+
+					"a transaction has three: comparisons, commands if they hold, and commands if not", i+1)
 			}
 			continue
 		}

@@ -209,8 +209,8 @@ func classifyError(err error) (FailureKind, string) {
 	return c.kind, c.reason
 }
 
-// failureCause is the classification and explanation of a failed call.
-type failureCause struct {
+// FailureCause is the classification and explanation of a failed call.
+type FailureCause struct {
 	kind   FailureKind
 	reason string
 	// Refusal is why the server rejected the call. It is valid only if the endpoint is reachable.
@@ -218,61 +218,64 @@ type failureCause struct {
 }
 
 // FailureCauseOf classifies err by its gRPC code and message.
-func FailureCauseOf(err error) failureCause {
+func FailureCauseOf(err error) FailureCause {
 	if err == nil {
-		return failureCause{}
+		return FailureCause{}
 	}
 	msg := err.Error()
 	if st, ok := status.FromError(err); ok {
 		msg = st.Message()
 		switch st.Code() {
 		case codes.DeadlineExceeded:
-			return failureCause{kind: failureTimeout, reason: msgTimeout}
+			return FailureCause{kind: failureTimeout, reason: msgTimeout}
 		case codes.Unimplemented:
-			return failureCause{failureWrongProtocol, "responds, but is not metasrv", health.NotAMember}
+			return FailureCause{failureWrongProtocol, "responds, but is not metasrv", health.NotAMember}
 		case codes.Unauthenticated, codes.PermissionDenied:
-			return failureCause{FailureRejected, "refuses this caller: " + msg, health.NeedsToken}
+			return FailureCause{FailureRejected, "refuses this caller: " + msg, health.NeedsToken}
 		}
 	}
 	for _, known := range []struct {
 		part string
-		failureCause
+		FailureCause
 	}{
-		{health.MsgAuthMissing, failureCause{FailureRejected, health.MsgAuthMissing + ": restart it with --auth", health.MemberLacksAuth}},
-		{"has no TLS", failureCause{failureWrongProtocol, "has no TLS: leave --cacert, --cert and --key out", health.NeedsPlaintext}},
-		{"certificate required", failureCause{FailureRejected, "asks for a certificate: use --cert and --key", health.NeedsCertificate}},
-		{"expired certificate",
-			failureCause{FailureRejected, "says that the certificate of --cert has expired or is not valid yet: renew it, or compare the clocks", health.CallerCertExpired}},
-		{"certificate has expired or is not yet valid",
-			failureCause{FailureRejected, "has a certificate that has expired or is not valid yet: renew it, or compare the clocks", health.MemberCertExpired}},
-		{"certificate is valid for", failureCause{FailureRejected, msgWrongHost, health.CertHostMismatch}},
-		{"certificate is not valid for any names", failureCause{FailureRejected, msgWrongHost, health.CertHostMismatch}},
-		{"doesn't contain any IP SANs", failureCause{FailureRejected, msgWrongHost, health.CertHostMismatch}},
-		{"certificate relies on legacy Common Name field", failureCause{FailureRejected, msgWrongHost, health.CertHostMismatch}},
-		{"bad certificate", failureCause{FailureRejected, "does not accept the certificate of --cert", health.NeedsCertificate}},
-		{"unknown certificate authority", failureCause{FailureRejected, "does not know the CA of --cert", health.NeedsCertificate}},
-		{"signed by unknown authority", failureCause{FailureRejected, "has a certificate that another CA than --cacert signed", health.NeedsCA}},
-		{"missing selected ALPN property",
-			failureCause{failureWrongProtocol, "responds with TLS, but doesn't speak gRPC: is it the HTTP or the raft port, or a proxy without HTTP/2?", health.NotAMember}},
-		{"tls: ", failureCause{FailureRejected, "", health.NeedsCertificate}},
-		{"connection refused", failureCause{kind: failureUnreachable, reason: MsgConnectionRefused}},
-		{"no such host", failureCause{kind: failureUnreachable, reason: "no such host"}},
-		{"i/o timeout", failureCause{kind: failureTimeout, reason: msgTimeout}},
-		{"deadline exceeded", failureCause{kind: failureTimeout, reason: msgTimeout}},
-		{"no route to host", failureCause{kind: failureUnreachable, reason: "no route to host"}},
-		{"network is unreachable", failureCause{kind: failureUnreachable, reason: "network is unreachable"}},
-		{"use of closed network connection", failureCause{kind: failureTimeout, reason: msgTimeout}}, // gRPC closed it after a timeout
-		{"error reading server preface", failureCause{failureWrongProtocol, MsgNoGRPC, health.NeedsCA}},
-		{"failed to read server preface", failureCause{failureWrongProtocol, MsgNoGRPC, health.NeedsCA}},
-		{"broken pipe", failureCause{failureWrongProtocol, MsgNoGRPC, health.NeedsCA}}, // a TLS server rejected plaintext
-		{"connection reset", failureCause{failureWrongProtocol, "closed the connection: does it need TLS (--cacert)?", health.NeedsCA}},
+		{health.MsgAuthMissing, FailureCause{FailureRejected, health.MsgAuthMissing + ": restart it with --auth", health.MemberLacksAuth}},
+		{"has no TLS", FailureCause{failureWrongProtocol, "has no TLS: leave --cacert, --cert and --key out", health.NeedsPlaintext}},
+		{"certificate required", FailureCause{FailureRejected, "asks for a certificate: use --cert and --key", health.NeedsCertificate}},
+		{"expired certificate", FailureCause{
+			FailureRejected, "says that the certificate of --cert has expired or is not valid yet: renew it, or compare the clocks", health.CallerCertExpired,
+		}},
+		{"certificate has expired or is not yet valid", FailureCause{
+			FailureRejected, "has a certificate that has expired or is not valid yet: renew it, or compare the clocks", health.MemberCertExpired,
+		}},
+		{"certificate is valid for", FailureCause{FailureRejected, msgWrongHost, health.CertHostMismatch}},
+		{"certificate is not valid for any names", FailureCause{FailureRejected, msgWrongHost, health.CertHostMismatch}},
+		{"doesn't contain any IP SANs", FailureCause{FailureRejected, msgWrongHost, health.CertHostMismatch}},
+		{"certificate relies on legacy Common Name field", FailureCause{FailureRejected, msgWrongHost, health.CertHostMismatch}},
+		{"bad certificate", FailureCause{FailureRejected, "does not accept the certificate of --cert", health.NeedsCertificate}},
+		{"unknown certificate authority", FailureCause{FailureRejected, "does not know the CA of --cert", health.NeedsCertificate}},
+		{"signed by unknown authority", FailureCause{FailureRejected, "has a certificate that another CA than --cacert signed", health.NeedsCA}},
+		{"missing selected ALPN property", FailureCause{
+			failureWrongProtocol, "responds with TLS, but doesn't speak gRPC: is it the HTTP or the raft port, or a proxy without HTTP/2?", health.NotAMember,
+		}},
+		{"tls: ", FailureCause{FailureRejected, "", health.NeedsCertificate}},
+		{"connection refused", FailureCause{kind: failureUnreachable, reason: MsgConnectionRefused}},
+		{"no such host", FailureCause{kind: failureUnreachable, reason: "no such host"}},
+		{"i/o timeout", FailureCause{kind: failureTimeout, reason: msgTimeout}},
+		{"deadline exceeded", FailureCause{kind: failureTimeout, reason: msgTimeout}},
+		{"no route to host", FailureCause{kind: failureUnreachable, reason: "no route to host"}},
+		{"network is unreachable", FailureCause{kind: failureUnreachable, reason: "network is unreachable"}},
+		{"use of closed network connection", FailureCause{kind: failureTimeout, reason: msgTimeout}}, // gRPC closed it after a timeout
+		{"error reading server preface", FailureCause{failureWrongProtocol, MsgNoGRPC, health.NeedsCA}},
+		{"failed to read server preface", FailureCause{failureWrongProtocol, MsgNoGRPC, health.NeedsCA}},
+		{"broken pipe", FailureCause{failureWrongProtocol, MsgNoGRPC, health.NeedsCA}}, // a TLS server rejected plaintext
+		{"connection reset", FailureCause{failureWrongProtocol, "closed the connection: does it need TLS (--cacert)?", health.NeedsCA}},
 	} {
 		if strings.Contains(msg, known.part) {
 			known.reason = cmp.Or(known.reason, "refuses the connection: "+msg)
-			return known.failureCause
+			return known.FailureCause
 		}
 	}
-	return failureCause{kind: failureUnreachable, reason: msg}
+	return FailureCause{kind: failureUnreachable, reason: msg}
 }
 
 // FailureKind returns why the call failed.

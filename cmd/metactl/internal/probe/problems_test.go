@@ -58,7 +58,8 @@ func TestMemberWithAnExpiredCertificateIsNotReplaced(t *testing.T) {
 	faults := HealthInput([]Result{
 		{ID: "m1", Endpoint: m1.GrpcAddr, Status: &metasrvpb.StatusResponse{Member: m1, Leader: m1, LeaderReady: true}},
 		{ID: "m2", Endpoint: "10.0.0.2:3002", Err: status.Error(codes.Unavailable, `connection error: desc = "transport: authentication handshake failed: `+
-			`tls: failed to verify certificate: x509: certificate has expired or is not yet valid: current time 2026-01-02T03:04:05Z is after 2026-01-01T03:04:05Z"`)},
+			`tls: failed to verify certificate: x509: certificate has expired or is not yet valid: `+
+			`current time 2026-01-02T03:04:05Z is after 2026-01-01T03:04:05Z"`)},
 	}, nil).ProbeProblems
 	if says := fmt.Sprint(faults); len(faults) != 1 || !strings.Contains(says, "has expired or is not valid yet") ||
 		!strings.Contains(says, "metactl cert create-member m2 --renew") || strings.Contains(says, "member remove") {

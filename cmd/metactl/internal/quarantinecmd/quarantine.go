@@ -186,7 +186,8 @@ func printReportingNodes(w *output.Printer, r *metasrvpb.RestoreReport) {
 	case n == 0:
 		w.Printf("\nNo datanode has reported yet. If that lasts, compare the id of the cluster and the addresses of the members with those that they know.\n")
 	default:
-		w.Printf("\nThis is from the reports of %s. Is one missing? metasrv can't know a datanode that was added after the backup, until it runs.\n", plural.Count(n, "datanode"))
+		w.Printf("\nThis is from the reports of %s. Is one missing? "+
+			"metasrv can't know a datanode that was added after the backup, until it runs.\n", plural.Count(n, "datanode"))
 	}
 }
 
