@@ -6,11 +6,10 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"time"
 
 	"github.com/metasrv/metasrv/internal/loadgen"
-	"github.com/metasrv/metasrv/internal/ports"
+	"github.com/metasrv/metasrv/internal/localcluster"
 	"github.com/metasrv/metasrv/internal/proc"
 )
 
@@ -20,10 +19,10 @@ const clusterSize = 3
 // storeDriver abstracts how a benchmarked store (metasrv or etcd) is started and called.
 type storeDriver interface {
 	name() string
-	// memberCommand returns the program and arguments of member i.
-	memberCommand(c *cluster, i int) (bin string, args []string)
-	// leaderIndex returns the index of the leader, or an error if no leader is ready.
-	leaderIndex(ctx context.Context, c *cluster) (int, error)
+	// memberCommand returns the command that runs a member.
+	memberCommand(c *cluster, member *localcluster.Member) *exec.Cmd
+	// leads reports whether a member is the leader, and is ready.
+	leads(ctx context.Context, member *localcluster.Member) bool
 	// runWorkload runs the workload l against the cluster, in a separate load generator process.
 	runWorkload(ctx context.Context, c *cluster, l workload) (*loadgen.Report, error)
 	// newKeyWriter returns put, which writes one key through the store's client library, and end,
@@ -56,50 +55,55 @@ type cluster struct {
 	storeDriver
 	dir string
 	// cores is the CPU limit of each member. 0 means no limit.
-	cores float64
-	// client and peer are the client and raft addresses, indexed by member.
-	client, peer []string
-	processes    []*proc.Process
+	cores   float64
+	members []*localcluster.Member
+	// client and peers have the client address and the Peer of each initial member.
+	client, peers []string
 }
 
 // newCluster starts a cluster in a new folder in dir, and waits until the cluster is ready.
 func newCluster(ctx context.Context, k storeDriver, dir string, cores float64) (*cluster, error) {
-	c := &cluster{storeDriver: k, cores: cores, processes: make([]*proc.Process, clusterSize)}
+	c := &cluster{storeDriver: k, cores: cores}
 	var err error
 	if c.dir, err = os.MkdirTemp(dir, k.name()+"-"); err != nil {
 		return nil, err
 	}
-	addrs, err := ports.ReserveAddrs(2 * clusterSize)
-	if err != nil {
-		return nil, err
-	}
-	c.client, c.peer = addrs[:clusterSize], addrs[clusterSize:]
-	for i := range clusterSize {
-		if err := c.startMember(i); err != nil {
-			c.close()
+	for range clusterSize {
+		m, err := c.newMember()
+		if err != nil {
 			return nil, err
 		}
+		c.client, c.peers = append(c.client, m.GRPC), append(c.peers, m.Peer())
+	}
+	if err := c.startAll(); err != nil {
+		c.close()
+		return nil, err
 	}
 	if _, err := c.awaitLeader(ctx); err != nil {
-		err = fmt.Errorf("%w; the last lines of its first member:\n%s", err, c.processes[0].Tail())
+		err = fmt.Errorf("%w; the last lines of its first member:\n%s", err, c.members[0].Tail())
 		c.close()
 		return nil, err
 	}
 	return c, nil
 }
 
-func (c *cluster) memberID(i int) string { return fmt.Sprintf("m%d", i+1) }
-func (c *cluster) dataDir(i int) string  { return filepath.Join(c.dir, c.memberID(i)) }
-
-func (c *cluster) startMember(i int) error {
-	bin, args := c.memberCommand(c, i)
-	p, err := proc.Start(exec.Command(bin, args...), proc.Config{Dir: c.dir, Name: c.memberID(i)})
+// newMember chooses the id, the addresses and the folder of a further member.
+func (c *cluster) newMember() (*localcluster.Member, error) {
+	m, err := localcluster.NewMember(c.dir, fmt.Sprint("m", len(c.members)+1))
 	if err != nil {
+		return nil, err
+	}
+	m.HTTP, m.Joins = "127.0.0.1:0", len(c.members) >= clusterSize
+	c.members = append(c.members, &m)
+	return &m, nil
+}
+
+func (c *cluster) startMember(m *localcluster.Member) error {
+	if err := m.Start(c.memberCommand(c, m), proc.Config{}); err != nil {
 		return err
 	}
-	c.processes[i] = p
 	if c.cores > 0 {
-		return p.LimitCPU(c.cores)
+		return m.LimitCPU(c.cores)
 	}
 	return nil
 }
@@ -107,57 +111,47 @@ func (c *cluster) startMember(i int) error {
 func (c *cluster) killLeader(ctx context.Context) error {
 	leader, err := c.awaitLeader(ctx)
 	if err == nil {
-		c.processes[leader].Kill()
+		c.members[leader].Kill()
 	}
 	return err
 }
 
-// restartAll kills all members, and starts them again.
-func (c *cluster) restartAll() (err error) {
-	for _, p := range c.processes {
-		p.Kill()
-	}
-	for i := range clusterSize {
-		err = errors.Join(err, c.startMember(i))
+func (c *cluster) startAll() (err error) {
+	for _, m := range c.members {
+		err = errors.Join(err, c.startMember(m))
 	}
 	return err
+}
+
+func (c *cluster) killAll() {
+	for _, m := range c.members {
+		if m.Process != nil {
+			m.Kill()
+		}
+	}
 }
 
 // close kills the members, and removes their data.
 func (c *cluster) close() {
-	for _, p := range c.processes {
-		if p != nil {
-			p.Kill()
-		}
-	}
+	c.killAll()
 	_ = os.RemoveAll(c.dir)
 }
 
 // leaderWaitTimeout is the longest wait for a leader.
 const leaderWaitTimeout = 60 * time.Second
 
-var errNoLeader = errors.New("nobody leads")
-
 func (c *cluster) awaitLeader(ctx context.Context) (int, error) {
-	ctx, cancel := context.WithTimeout(ctx, leaderWaitTimeout)
-	defer cancel()
-	for {
-		i, err := c.leaderIndex(ctx, c)
-		if err == nil {
-			return i, nil
-		}
-		select {
-		case <-ctx.Done():
-			return 0, fmt.Errorf("%s has no leader: %w", c.name(), err)
-		case <-time.After(10 * time.Millisecond):
-		}
+	i, err := localcluster.AwaitLeader(ctx, c.members, leaderWaitTimeout, c.leads)
+	if err != nil {
+		return 0, fmt.Errorf("%s: %w", c.name(), err)
 	}
+	return i, nil
 }
 
 // pids returns the process ids of the members.
 func (c *cluster) pids() []int {
 	var pids []int
-	for _, p := range c.processes {
+	for _, p := range c.members {
 		pids = append(pids, p.PID())
 	}
 	return pids

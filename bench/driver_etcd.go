@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/metasrv/metasrv/internal/loadgen"
+	"github.com/metasrv/metasrv/internal/localcluster"
 )
 
 // etcdDriver is the storeDriver for etcd.
@@ -19,38 +20,28 @@ type etcdDriver struct{ bin string }
 
 func (etcdDriver) name() string { return "etcd" }
 
-func (e etcdDriver) memberCommand(c *cluster, i int) (string, []string) {
-	var initialMembers []string
-	for j := range clusterSize {
-		initialMembers = append(initialMembers, c.memberID(j)+"=http://"+c.peer[j])
-	}
-	return e.bin, []string{
-		"--name", c.memberID(i), "--data-dir", c.dataDir(i),
-		"--listen-client-urls", "http://" + c.client[i], "--advertise-client-urls", "http://" + c.client[i],
-		"--listen-peer-urls", "http://" + c.peer[i], "--initial-advertise-peer-urls", "http://" + c.peer[i],
-		"--initial-cluster", strings.Join(initialMembers, ","), "--initial-cluster-state", "new",
-	}
+func (e etcdDriver) memberCommand(c *cluster, m *localcluster.Member) *exec.Cmd {
+	peerURLs := strings.ReplaceAll(strings.Join(c.peers, ","), "=", "=http://")
+	return exec.Command(e.bin, "--name", m.ID, "--data-dir", m.Dir,
+		"--listen-client-urls", "http://"+m.GRPC, "--advertise-client-urls", "http://"+m.GRPC,
+		"--listen-peer-urls", "http://"+m.Raft, "--initial-advertise-peer-urls", "http://"+m.Raft,
+		"--initial-cluster", peerURLs, "--initial-cluster-state", "new")
 }
 
 func etcdClient(endpoints []string) (*clientv3.Client, error) {
 	return clientv3.New(clientv3.Config{Endpoints: endpoints, DialTimeout: 2 * time.Second, Logger: zap.NewNop()})
 }
 
-func (etcdDriver) leaderIndex(ctx context.Context, c *cluster) (int, error) {
-	for i, addr := range c.client {
-		cl, err := etcdClient([]string{addr})
-		if err != nil {
-			continue
-		}
-		asking, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
-		status, err := cl.Status(asking, addr)
-		cancel()
-		_ = cl.Close()
-		if err == nil && status.Leader != 0 && status.Leader == status.Header.MemberId {
-			return i, nil
-		}
+func (etcdDriver) leads(ctx context.Context, m *localcluster.Member) bool {
+	cl, err := etcdClient([]string{m.GRPC})
+	if err != nil {
+		return false
 	}
-	return 0, errNoLeader
+	defer func() { _ = cl.Close() }()
+	ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
+	defer cancel()
+	status, err := cl.Status(ctx, m.GRPC)
+	return err == nil && status.Leader != 0 && status.Leader == status.Header.MemberId
 }
 
 // runWorkload runs this program's load generator against the etcd leader. The generator shares its

@@ -12,11 +12,9 @@ import (
 	"strings"
 	"sync"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
-
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/internal/loadgen"
+	"github.com/metasrv/metasrv/internal/localcluster"
 	"github.com/metasrv/metasrv/internal/proc"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -30,32 +28,12 @@ type metasrvDriver struct {
 
 func (m metasrvDriver) name() string { return m.label }
 
-// memberCommand returns the command line of member i. It uses --node-id, an alias of --member-id,
-// so that it also works with earlier releases.
-func (m metasrvDriver) memberCommand(c *cluster, i int) (string, []string) {
-	var initialMembers []string
-	for j := range clusterSize {
-		initialMembers = append(initialMembers, c.memberID(j)+"="+c.peer[j])
-	}
-	return m.bin, append([]string{
-		"server", "--node-id", c.memberID(i), "--data-dir", c.dataDir(i), "--grpc-addr", c.client[i], "--raft-addr", c.peer[i],
-		"--http-addr", "127.0.0.1:0", "--initial-cluster", strings.Join(initialMembers, ","), "--initial-cluster-state", "new",
-	}, m.serverOptions...)
+func (m metasrvDriver) memberCommand(c *cluster, member *localcluster.Member) *exec.Cmd {
+	return member.Command(m.bin, c.peers, m.serverOptions...)
 }
 
-func (m metasrvDriver) leaderIndex(ctx context.Context, c *cluster) (int, error) {
-	for i, addr := range c.client {
-		conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
-		if err != nil {
-			return 0, err
-		}
-		status, err := metasrvpb.NewClusterClient(conn).Status(ctx, &metasrvpb.StatusRequest{})
-		conn.Close()
-		if err == nil && status.GetLeaderReady() {
-			return i, nil
-		}
-	}
-	return 0, errNoLeader
+func (metasrvDriver) leads(ctx context.Context, member *localcluster.Member) bool {
+	return member.Leads(ctx)
 }
 
 // runWorkload runs metactl bench.

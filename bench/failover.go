@@ -88,7 +88,7 @@ func (w *steadyWriter) measureFailover(ctx context.Context, c *cluster) (time.Du
 		return 0, err
 	}
 	killed := time.Now()
-	c.processes[i].Kill()
+	c.members[i].Kill()
 	w.waiting.Store(true)
 	var took time.Duration
 	select {
@@ -97,7 +97,7 @@ func (w *steadyWriter) measureFailover(ctx context.Context, c *cluster) (time.Du
 	case <-time.After(leaderWaitTimeout):
 		return 0, fmt.Errorf("%s: no write was acknowledged for %s after its leader was killed", c.name(), leaderWaitTimeout)
 	}
-	if err := c.startMember(i); err != nil {
+	if err := c.startMember(c.members[i]); err != nil {
 		return 0, err
 	}
 	loadgen.Sleep(ctx, memberCatchUpTime)

@@ -91,7 +91,10 @@ func (c *comparison) measureHeartbeats(ctx context.Context, run heartbeatRun) er
 	}
 	if run.restart {
 		l.extraArgs = append(l.extraArgs, "--restarts", "2")
-		l.triggers["Restart 2"] = func() { restartErr = cl.restartAll() }
+		l.triggers["Restart 2"] = func() {
+			cl.killAll()
+			restartErr = cl.startAll()
+		}
 	}
 	r, err := cl.runWorkload(ctx, cl, l)
 	viewErr := viewers.Wait()

@@ -5,15 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/metasrv/metasrv/internal/loadgen"
-	"github.com/metasrv/metasrv/internal/ports"
-	"github.com/metasrv/metasrv/internal/proc"
 )
 
 // Parameters of the write workload that runs while a new member receives a snapshot. The rate is
@@ -71,27 +68,18 @@ func (c *comparison) measureJoin(ctx context.Context, cl *cluster) error {
 // addMember adds a fourth member to the cluster, and starts it. It returns how long the member
 // takes to catch up.
 func (c *comparison) addMember(ctx context.Context, cl *cluster) (time.Duration, error) {
-	addrs, err := ports.ReserveAddrs(2)
+	m, err := cl.newMember()
 	if err != nil {
 		return 0, err
 	}
-	const id = "m4"
 	began := time.Now()
-	add := exec.CommandContext(ctx, c.metactl, "member", "add", id, "--raft-addr", addrs[1], "--endpoints", strings.Join(cl.client, ","))
+	add := exec.CommandContext(ctx, c.metactl, "member", "add", m.ID, "--raft-addr", m.Raft, "--endpoints", strings.Join(cl.client, ","))
 	if out, err := add.CombinedOutput(); err != nil {
 		return 0, fmt.Errorf("member add: %w: %s", err, out)
 	}
-	p, err := proc.Start(exec.Command(c.metasrv, "server", "--node-id", id, "--data-dir", filepath.Join(cl.dir, id), "--grpc-addr", addrs[0],
-		"--raft-addr", addrs[1], "--http-addr", "127.0.0.1:0", "--initial-cluster-state", "existing"), proc.Config{Dir: cl.dir, Name: id})
-	if err != nil {
+	if err := cl.startMember(m); err != nil {
 		return 0, err
 	}
-	cl.processes = append(cl.processes, p)
-	if cl.cores > 0 {
-		if err := p.LimitCPU(cl.cores); err != nil {
-			return 0, err
-		}
-	}
-	err = pollRead(ctx, addrs[0], joinPollInterval, joinTimeout)
+	err = pollRead(ctx, m.GRPC, joinPollInterval, joinTimeout)
 	return time.Since(began), err
 }

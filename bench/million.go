@@ -74,7 +74,7 @@ func (c *comparison) awaitIdle(ctx context.Context) error {
 
 func (c *cluster) memoryByMember() []proc.Memory {
 	var all []proc.Memory
-	for _, p := range c.processes {
+	for _, p := range c.members {
 		all = append(all, proc.MemoryOf(p.PID()))
 	}
 	return all
@@ -88,9 +88,9 @@ func (c *comparison) measureRestarts(ctx context.Context, cl *cluster, before []
 		return err
 	}
 	follower := (leader + 1) % clusterSize
-	cl.processes[follower].Kill()
+	cl.members[follower].Kill()
 	began := time.Now()
-	if err := cl.startMember(follower); err != nil {
+	if err := cl.startMember(cl.members[follower]); err != nil {
 		return err
 	}
 	if err := awaitFirstRead(ctx, cl.client[follower]); err != nil {
@@ -101,14 +101,10 @@ func (c *comparison) measureRestarts(ctx context.Context, cl *cluster, before []
 	now := cl.memoryByMember()[follower]
 	c.printf("memory after restart rss=%dMB anon=%dMB bytes_per_region: rss=%.0f anon=%.0f", now.Resident>>20, now.Anonymous>>20,
 		float64(now.Resident-before[follower].Resident)/float64(regions), float64(now.Anonymous-before[follower].Anonymous)/float64(regions))
-	for _, p := range cl.processes {
-		p.Kill()
-	}
+	cl.killAll()
 	began = time.Now()
-	for i := range clusterSize {
-		if err := cl.startMember(i); err != nil {
-			return err
-		}
+	if err := cl.startAll(); err != nil {
+		return err
 	}
 	if err := awaitFirstRead(ctx, cl.client[follower]); err != nil {
 		return err

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"log/slog"
 	"os/exec"
@@ -20,6 +19,7 @@ import (
 	"github.com/metasrv/metasrv/client/frontend"
 	"github.com/metasrv/metasrv/internal/devtools/suite"
 	"github.com/metasrv/metasrv/internal/devtools/testwait"
+	"github.com/metasrv/metasrv/internal/localcluster"
 	"github.com/metasrv/metasrv/internal/ports"
 	"github.com/metasrv/metasrv/internal/proc"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -75,9 +75,8 @@ func (k *realCluster) start(set string, i int, pod *corev1.Pod) {
 	data := filepath.Join(k.dir, string(k.claims[pod.Name].UID))
 	cmd := exec.Command(filepath.Join(k.bin, "kv"), "-id", "auto", "-name", pod.Name, "-addr", k.nodes[i], "-dir", data, "-metasrv", k.endpoints[0], "serve")
 	if set == memberSet {
-		cmd = exec.Command(filepath.Join(k.bin, "metasrv"), "server", "--member-id", pod.Name, "--data-dir", data,
-			"--grpc-addr", k.endpoints[i], "--raft-addr", k.raft[i], "--http-addr", "127.0.0.1:0",
-			"--initial-cluster-state", "new", "--initial-cluster", fmt.Sprintf("x-0=%s,x-1=%s,x-2=%s", k.raft[0], k.raft[1], k.raft[2]))
+		m := localcluster.Member{ID: pod.Name, Dir: data, GRPC: k.endpoints[i], Raft: k.raft[i], HTTP: "127.0.0.1:0"}
+		cmd = m.Command(filepath.Join(k.bin, "metasrv"), []string{"x-0=" + k.raft[0], "x-1=" + k.raft[1], "x-2=" + k.raft[2]})
 	}
 	process, err := proc.Start(cmd, proc.Config{Dir: k.dir, Name: pod.Name})
 	must(k.t, err)

@@ -22,13 +22,13 @@ func TestAllMembersGetNewAddresses(t *testing.T) {
 	for i, m := range c.members {
 		c.kill(m)
 		_ = m.conn.Close()
-		m.grpc, m.raft, m.http = addrs[3*i], addrs[3*i+1], addrs[3*i+2]
-		all = append(all, m.id+"="+m.raft)
+		m.GRPC, m.Raft, m.HTTP = addrs[3*i], addrs[3*i+1], addrs[3*i+2]
+		all = append(all, m.ID+"="+m.Raft)
 	}
 	for _, m := range c.members {
-		out, err := exec.Command(binary, "set-addresses", "--member-id", m.id, "--data-dir", m.dir, "--members", strings.Join(all, ",")).CombinedOutput()
-		if err != nil || !strings.Contains(string(out), "start all members; this one with --raft-addr "+m.raft) {
-			t.Fatalf("set-addresses for %s: %v\n%s", m.id, err, out)
+		out, err := exec.Command(binary, "set-addresses", "--member-id", m.ID, "--data-dir", m.Dir, "--members", strings.Join(all, ",")).CombinedOutput()
+		if err != nil || !strings.Contains(string(out), "start all members; this one with --raft-addr "+m.Raft) {
+			t.Fatalf("set-addresses for %s: %v\n%s", m.ID, err, out)
 		}
 	}
 	c.startAll()

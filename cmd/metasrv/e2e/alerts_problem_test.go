@@ -113,7 +113,7 @@ func swappedMembers(c *cluster) expectedProblem {
 	for i, m := range c.members {
 		c.kill(m)
 		next := c.members[(i+1)%len(c.members)]
-		m.args = []string{"--grpc-addr", next.grpc, "--raft-addr", next.raft, "--advertise-grpc-addr", m.grpc}
+		m.args = []string{"--grpc-addr", next.GRPC, "--raft-addr", next.Raft, "--advertise-grpc-addr", m.GRPC, "--advertise-raft-addr", m.Raft}
 	}
 	for _, m := range c.members {
 		c.start(m)
@@ -127,13 +127,13 @@ func foreignMember(c *cluster) expectedProblem {
 	leader, gone := c.leader(), c.follower()
 	other := prepareCluster(c.t, c.t.TempDir())
 	m := other.members[0]
-	m.id, other.members = gone.id, other.members[:1]
+	m.ID, other.members = gone.ID, other.members[:1]
 	other.startAll()
 	other.kill(m)
 	c.kill(gone)
-	m.grpc, m.raft = gone.grpc, gone.raft
+	m.GRPC, m.Raft = gone.GRPC, gone.Raft
 	other.start(m)
-	return problem(leader, health.KindWrongAddress, gone.id, "of another cluster", "which is the address of member "+gone.id, "start it on its machine")
+	return problem(leader, health.KindWrongAddress, gone.ID, "of another cluster", "which is the address of member "+gone.ID, "start it on its machine")
 }
 
 func foreignDatanode(c *cluster) expectedProblem {
@@ -157,17 +157,17 @@ func clonedMember(c *cluster) expectedProblem {
 	c.members = c.members[:1]
 	c.startAll()
 	c.kill(original)
-	c.copyFolder(original.dir, clone.dir)
-	clone.id = original.id
+	c.copyFolder(original.Dir, clone.Dir)
+	clone.ID = original.ID
 	(&cluster{t: c.t, members: []*member{clone}}).startAll()
 	c.start(original)
 	c.members = []*member{original, clone}
 	c.t.Cleanup(func() { c.members = c.members[:1] })
-	return problem(clone, health.KindDuplicateMember, clone.id, "copies of one data folder", "metactl snapshot save")
+	return problem(clone, health.KindDuplicateMember, clone.ID, "copies of one data folder", "metactl snapshot save")
 }
 
 func sharedLoopback(c *cluster) expectedProblem {
-	c.args = []string{"--advertise-grpc-addr", c.members[0].grpc}
+	c.args = []string{"--advertise-grpc-addr", c.members[0].GRPC}
 	c.startAll()
 	return problem(c.leader(), health.KindLoopbackAddress, "", "all tell clients the address", "Set grpc-addr")
 }
@@ -180,7 +180,7 @@ func hangingPort(c *cluster, datanode bool) expectedProblem {
 	l.RegisterProcess("test", os.Getpid())
 	var proxies []string
 	for _, m := range c.members {
-		via, err := l.StartProxy(m.id, m.grpc)
+		via, err := l.StartProxy(m.ID, m.GRPC)
 		if err != nil {
 			c.t.Fatal(err)
 		}
@@ -198,9 +198,9 @@ func hangingPort(c *cluster, datanode bool) expectedProblem {
 		c.keepWriting(cl)
 	}
 	cut := c.leader()
-	l.PauseTraffic("test", cut.id)
+	l.PauseTraffic("test", cut.ID)
 	next := (&cluster{t: c.t, members: c.others(cut)}).leader()
-	return problem(next, health.KindUnreachable, cut.id, "could reach other members, but not member "+cut.id, "metactl status --endpoints")
+	return problem(next, health.KindUnreachable, cut.ID, "could reach other members, but not member "+cut.ID, "metactl status --endpoints")
 }
 
 func slowLeaderDisk(c *cluster) expectedProblem {
@@ -212,7 +212,7 @@ func slowLeaderDisk(c *cluster) expectedProblem {
 	}
 	c.keepWriting(c.client())
 	slow.disk.slow.Store(true)
-	return problem(c.others(slow)[0], health.KindSlowDisk, slow.id, "the disk of member "+slow.id, "move the data folder")
+	return problem(c.others(slow)[0], health.KindSlowDisk, slow.ID, "the disk of member "+slow.ID, "move the data folder")
 }
 
 // Two members have a write. One of them is set back, and forms a majority with the third.
@@ -229,18 +229,18 @@ func oldDiskImage(c *cluster) expectedProblem {
 	}
 	put("early")
 	c.kill(setBack)
-	c.copyFolder(setBack.dir, setBack.dir+".image")
+	c.copyFolder(setBack.Dir, setBack.Dir+".image")
 	c.start(setBack)
 	c.kill(absent)
 	put("late")
 	c.kill(keeper)
 	c.kill(setBack)
-	setBack.dir += ".image"
+	setBack.Dir += ".image"
 	c.start(setBack)
 	c.start(absent)
 	put("after")
 	c.start(keeper)
-	return problem(absent, health.KindLostEntries, keeper.id, "committed entries", "metactl snapshot save")
+	return problem(absent, health.KindLostEntries, keeper.ID, "committed entries", "metactl snapshot save")
 }
 
 func manyConnections(c *cluster) expectedProblem {
@@ -249,14 +249,14 @@ func manyConnections(c *cluster) expectedProblem {
 	c.startAll()
 	leader, full := c.leader(), c.follower()
 	for range 2 * limit {
-		conn, err := net.Dial("tcp", full.grpc)
+		conn, err := net.Dial("tcp", full.GRPC)
 		if err != nil {
 			c.t.Fatal(err)
 		}
 		c.t.Cleanup(func() { _ = conn.Close() })
 		_, _ = conn.Write([]byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00")) // the member may have refused it
 	}
-	return problem(leader, health.KindTooManyConnections, full.id, "member "+full.id+" refuses clients", "raise max-connections")
+	return problem(leader, health.KindTooManyConnections, full.ID, "member "+full.ID+" refuses clients", "raise max-connections")
 }
 
 func waitingPromotion(c *cluster) expectedProblem {
@@ -277,7 +277,7 @@ func recovery(c *cluster) expectedProblem {
 	for _, m := range c.members {
 		c.kill(m)
 	}
-	args := []string{"recover", "--member-id", last.id, "--data-dir", last.dir, "--raft-addr", last.raft}
+	args := []string{"recover", "--member-id", last.ID, "--data-dir", last.Dir, "--raft-addr", last.Raft}
 	out, _ := metasrvCommand(args...) // it fails, and asks for the id
 	id := regexp.MustCompile(`Type the id of the cluster, (\d+)`).FindStringSubmatch(out)
 	if id == nil {

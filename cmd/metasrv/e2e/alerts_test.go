@@ -32,7 +32,7 @@ func TestAlertsNameAKilledMember(t *testing.T) {
 	c := prepareCluster(t, dir)
 	ca := c.createCerts(dir).TrustedCA
 	for _, m := range c.members {
-		cert, key := filepath.Join(dir, m.id+".crt"), filepath.Join(dir, m.id+".key")
+		cert, key := filepath.Join(dir, m.ID+".crt"), filepath.Join(dir, m.ID+".key")
 		m.args = []string{
 			"--cert-file", cert, "--key-file", key, "--trusted-ca-file", ca, "--allow-plaintext",
 			"--peer-cert-file", cert, "--peer-key-file", key, "--peer-trusted-ca-file", ca,
@@ -74,7 +74,7 @@ func TestAlertsNameAKilledMember(t *testing.T) {
 		{firing, before, nil},
 		{firing, dead, []sample{
 			{`{alertname="MetasrvDegraded"}`, 1},
-			{fmt.Sprintf(`{alertname="MetasrvMemberDown", member=%q}`, killed.id), 1},
+			{fmt.Sprintf(`{alertname="MetasrvMemberDown", member=%q}`, killed.ID), 1},
 		}},
 		{firing, r.now(), nil},
 	}

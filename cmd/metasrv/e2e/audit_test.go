@@ -54,13 +54,13 @@ func startAuthCluster(t *testing.T, args ...string) *authCluster {
 		t.Fatal(err)
 	}
 	for _, m := range c.members {
-		cert, key := filepath.Join(keys, m.id+".crt"), filepath.Join(keys, m.id+".key")
+		cert, key := filepath.Join(keys, m.ID+".crt"), filepath.Join(keys, m.ID+".key")
 		m.args = []string{
-			"--audit-log", m.dir + ".audit", "--cert-file", cert, "--key-file", key, "--trusted-ca-file", c.files.TrustedCA,
+			"--audit-log", m.Dir + ".audit", "--cert-file", cert, "--key-file", key, "--trusted-ca-file", c.files.TrustedCA,
 			"--peer-cert-file", cert, "--peer-key-file", key, "--peer-trusted-ca-file", c.files.TrustedCA,
 		}
 		c.start(m)
-		if m.conn, err = grpc.NewClient(m.grpc, grpc.WithTransportCredentials(rpc.Client(store)),
+		if m.conn, err = grpc.NewClient(m.GRPC, grpc.WithTransportCredentials(rpc.Client(store)),
 			grpc.WithPerRPCCredentials(credentials.PerRPCCredentials(bearer(bootstrapToken)))); err != nil {
 			t.Fatal(err)
 		}
@@ -124,12 +124,12 @@ func TestAuditOutlivesTheLeader(t *testing.T) {
 		t.Errorf("the next metasrv leader has %d records of the call", n)
 	}
 	c.start(leader)
-	eventually(t, leader.id+" follows", func() bool {
+	eventually(t, leader.ID+" follows", func() bool {
 		s, err := metasrvpb.NewClusterClient(leader.conn).Status(t.Context(), &metasrvpb.StatusRequest{})
 		return err == nil && s.GetLeader() != nil
 	})
-	c.metactl(bootstrapToken, "member", "transfer-leader", leader.id)
-	eventually(t, "the transfer is recorded", func() bool { return c.audited("member "+leader.id) == 1 })
+	c.metactl(bootstrapToken, "member", "transfer-leader", leader.ID)
+	eventually(t, "the transfer is recorded", func() bool { return c.audited("member "+leader.ID) == 1 })
 
 	// A follower passes on what it has refused.
 	follower := c.follower()
@@ -138,6 +138,6 @@ func TestAuditOutlivesTheLeader(t *testing.T) {
 		t.Errorf("a call with two tokens ends with %v", err)
 	}
 	eventually(t, "the refusal is recorded", func() bool {
-		return strings.Contains(c.metactl(bootstrapToken, "audit", "--failed", "-o", "json"), `"member": "`+follower.id+`"`)
+		return strings.Contains(c.metactl(bootstrapToken, "audit", "--failed", "-o", "json"), `"member": "`+follower.ID+`"`)
 	})
 }

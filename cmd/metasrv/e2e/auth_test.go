@@ -48,12 +48,12 @@ func TestOneMemberLacksAuth(t *testing.T) {
 	c.awaitOutput("status"+ann, "healthy", "--auth is off at m3 but on at m1, m2")
 	eventually(t, "m1 leads, and its metrics have the difference", func() bool {
 		c.awaitOutput("member transfer-leader m1"+ann, "!metactl:")
-		_, metrics := caller{token: strings.Fields(ann)[1]}.get(t, &http.Transport{DisableKeepAlives: true}, "http://"+c.members[0].http+"/metrics")
+		_, metrics := caller{token: strings.Fields(ann)[1]}.get(t, &http.Transport{DisableKeepAlives: true}, "http://"+c.members[0].HTTP+"/metrics")
 		return strings.Contains(metrics, `metasrv_security_setting_differs{setting="auth"} 1`)
 	})
 	c.awaitOutput("auth require"+ann, "authentication is required")
 	c.relaunch(m3)
-	c.awaitOutput("status --endpoints "+m3.grpc, "serves no client")
+	c.awaitOutput("status --endpoints "+m3.GRPC, "serves no client")
 	eventually(t, "m3 has led and handed over", func() bool {
 		_ = c.command(strings.Fields("member transfer-leader m3" + ann)...).Run()
 		return strings.Contains(m3.log(t), "because it runs without --auth\" ")
@@ -105,9 +105,9 @@ func TestRestoreNamesItsTokens(t *testing.T) {
 		_ = m.conn.Close()
 	}
 	m := c.members[0]
-	c.members, m.dir = c.members[:1], m.dir+"-restored"
+	c.members, m.Dir = c.members[:1], m.Dir+"-restored"
 	const warning = "even if revoked after the backup: ann (admin), eve (operator)."
-	out, err := exec.Command(binary, "restore", snap, "--member-id", m.id, "--data-dir", m.dir, "--raft-addr", m.raft).CombinedOutput()
+	out, err := exec.Command(binary, "restore", snap, "--member-id", m.ID, "--data-dir", m.Dir, "--raft-addr", m.Raft).CombinedOutput()
 	if err != nil || !strings.Contains(string(out), warning) {
 		t.Fatalf("%v\n%s", err, out)
 	}

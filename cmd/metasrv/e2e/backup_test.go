@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"net/http/httptest"
 	"os/exec"
-	"path/filepath"
 	"strconv"
 	"testing"
 
@@ -72,14 +71,11 @@ func backupsOutliveTheCluster(t *testing.T, location string) {
 		c.kill(m)
 	}
 
-	restored := &member{id: "r1", dir: filepath.Join(t.TempDir(), "r1")}
-	addrs := freeAddrs(t, 3)
-	restored.grpc, restored.raft, restored.http = addrs[0], addrs[1], addrs[2]
-	out, err := exec.Command(metactl, "backup", "restore", location, "--member-id", restored.id, "--data-dir", restored.dir, "--raft-addr", restored.raft).CombinedOutput()
+	restored := c.add(t.TempDir(), "r1")
+	out, err := exec.Command(metactl, "backup", "restore", location, "--member-id", restored.ID, "--data-dir", restored.Dir, "--raft-addr", restored.Raft).CombinedOutput()
 	if err != nil {
 		t.Fatalf("restore: %v\n%s", err, out)
 	}
-	c.members = append(c.members, restored)
 	resp, err := c.startSingle(restored).Store().Range(t.Context(), &metasrvpb.RangeRequest{Key: []byte("a"), RangeEnd: []byte("c")})
 	if err != nil || len(resp.Kvs) != 2 {
 		t.Errorf("%d keys are there, want 2: %v", len(resp.GetKvs()), err)

@@ -2,12 +2,11 @@ package e2e
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -17,6 +16,7 @@ import (
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/clienttest"
 	"github.com/metasrv/metasrv/internal/devtools/testwait"
+	"github.com/metasrv/metasrv/internal/localcluster"
 	"github.com/metasrv/metasrv/internal/ports"
 	"github.com/metasrv/metasrv/internal/proc"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -31,17 +31,10 @@ const stableLeaderFlag = "--election-timeout=10s"
 
 // member is one metasrv process.
 type member struct {
-	*proc.Process
-	id               string
-	grpc, raft, http string
-	// via is the address at which other members reach the raft port, or "" for the port itself.
-	via  string
-	dir  string
+	localcluster.Member
 	conn *grpc.ClientConn
 	// disk can be made slow. It is nil if that isn't possible.
 	disk *slowDisk
-	// joins says that the member is not an initial member.
-	joins bool
 	// args are added to the command line of this member.
 	args []string
 	// config is a file that replaces the whole command line, or "".
@@ -76,12 +69,8 @@ func newClusterIn(t *testing.T, dir string, args ...string) *cluster {
 func prepareCluster(t *testing.T, dir string, args ...string) *cluster {
 	t.Helper()
 	c := &cluster{t: t, args: args}
-	addrs := freeAddrs(t, 9)
-	for i := range 3 {
-		id := fmt.Sprintf("m%d", i+1)
-		c.members = append(c.members, &member{
-			id: id, grpc: addrs[3*i], raft: addrs[3*i+1], http: addrs[3*i+2], dir: filepath.Join(dir, id),
-		})
+	for _, id := range []string{"m1", "m2", "m3"} {
+		c.add(dir, id)
 	}
 	return c
 }
@@ -96,24 +85,28 @@ func (c *cluster) startAll() {
 	c.t.Cleanup(c.end)
 	c.leader()
 	for _, m := range c.members { // a connection that was refused at first is tried again after a pause
-		eventually(c.t, m.id+" answers", func() bool {
+		eventually(c.t, m.ID+" answers", func() bool {
 			_, err := metasrvpb.NewClusterClient(m.conn).Status(c.t.Context(), &metasrvpb.StatusRequest{})
 			return err == nil
 		})
 	}
 }
 
-// advertised returns the address at which other members dial the raft port.
-func (m *member) advertised() string {
-	if m.via != "" {
-		return m.via
+// add chooses the ports of a further member, whose folder is in dir.
+func (c *cluster) add(dir, id string) *member {
+	c.t.Helper()
+	reserved, err := localcluster.NewMember(dir, id)
+	if err != nil {
+		c.t.Fatal(err)
 	}
-	return m.raft
+	m := &member{Member: reserved}
+	c.members = append(c.members, m)
+	return m
 }
 
 func (c *cluster) connect(m *member) {
 	c.t.Helper()
-	conn, err := grpc.NewClient(m.grpc, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := grpc.NewClient(m.GRPC, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -132,15 +125,14 @@ func (c *cluster) join(id string) *member {
 // newcomer chooses the ports and the folder of a member that joins when it is started.
 func (c *cluster) newcomer(id string) *member {
 	c.t.Helper()
-	addrs := freeAddrs(c.t, 3)
-	m := &member{id: id, grpc: addrs[0], raft: addrs[1], http: addrs[2], dir: filepath.Join(filepath.Dir(c.members[0].dir), id), joins: true}
-	c.members = append(c.members, m)
+	m := c.add(filepath.Dir(c.members[0].Dir), id)
+	m.Joins = true
 	return m
 }
 
 func (m *member) log(t *testing.T) string {
 	t.Helper()
-	content, err := os.ReadFile(m.dir + ".log")
+	content, err := os.ReadFile(m.Dir + ".log")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -151,32 +143,22 @@ func (c *cluster) start(m *member) {
 	c.t.Helper()
 	var initialMembers []string
 	for _, f := range c.members {
-		if !f.joins {
-			initialMembers = append(initialMembers, f.id+"="+f.advertised())
+		if !f.Joins {
+			initialMembers = append(initialMembers, f.Peer())
 		}
 	}
-	args := append([]string{
-		"server", "--member-id", m.id, "--data-dir", m.dir, "--grpc-addr", m.grpc, "--raft-addr", m.raft, "--http-addr", m.http,
-		"--advertise-raft-addr", m.advertised(),
-	}, append(c.args[:len(c.args):len(c.args)], m.args...)...)
-	if m.joins {
-		args = append(args, "--initial-cluster-state", "existing")
-	} else {
-		args = append(args, "--initial-cluster", strings.Join(initialMembers, ","), "--initial-cluster-state", "new")
-	}
+	cmd := m.Command(binary, initialMembers, slices.Concat(c.args, m.args)...)
 	if m.config != "" {
-		args = []string{"server", "--config", m.config}
+		cmd = exec.Command(binary, "server", "--config", m.config)
 	}
-	cmd := exec.Command(binary, args...)
 	if m.group != "" { // the member reads its memory limit at its start
-		cmd = exec.Command("sh", append([]string{"-c", `echo $$ > "$0/cgroup.procs" && exec "$@"`, m.group, binary}, args...)...)
+		cmd = exec.Command("sh", append([]string{"-c", `echo $$ > "$0/cgroup.procs" && exec "$@"`, m.group}, cmd.Args...)...)
 	}
-	cfg := proc.Config{Dir: filepath.Dir(m.dir), Name: filepath.Base(m.dir)}
+	var cfg proc.Config
 	if m.disk != nil {
 		cfg.Start = func() error { return m.disk.start(c.t, cmd) }
 	}
-	var err error
-	if m.Process, err = proc.Start(cmd, cfg); err != nil {
+	if err := m.Start(cmd, cfg); err != nil {
 		c.t.Fatal(err)
 	}
 }
@@ -192,8 +174,8 @@ func (c *cluster) end() {
 		c.kill(m)
 		_ = m.conn.Close()
 		if c.t.Failed() {
-			log, _ := os.ReadFile(m.dir + ".log")
-			c.t.Logf("log of %s:\n%s", m.id, lastLines(string(log), 40))
+			log, _ := os.ReadFile(m.Dir + ".log")
+			c.t.Logf("log of %s:\n%s", m.ID, lastLines(string(log), 40))
 		}
 	}
 }
@@ -206,28 +188,14 @@ func lastLines(s string, n int) string {
 // leader waits for a metasrv leader, and returns it.
 func (c *cluster) leader() *member {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), waitLimit)
-	var asking sync.WaitGroup
-	defer asking.Wait()
-	defer cancel()
-	leader := make(chan *member, len(c.members))
-	for _, m := range c.members { // all at once, because a paused member never responds
-		asking.Go(func() {
-			for ; ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
-				if s, err := metasrvpb.NewClusterClient(m.conn).Status(ctx, &metasrvpb.StatusRequest{}); err == nil && s.LeaderReady {
-					leader <- m
-					return
-				}
-			}
-		})
+	i, err := localcluster.AwaitLeader(context.Background(), c.members, waitLimit, func(ctx context.Context, m *member) bool {
+		s, err := metasrvpb.NewClusterClient(m.conn).Status(ctx, &metasrvpb.StatusRequest{})
+		return err == nil && s.LeaderReady
+	})
+	if err != nil {
+		c.t.Fatal(err)
 	}
-	select {
-	case m := <-leader:
-		return m
-	case <-ctx.Done():
-		c.t.Fatalf("no metasrv leader within %s", waitLimit)
-		return nil
-	}
+	return c.members[i]
 }
 
 // follower returns a member that isn't the metasrv leader.
@@ -245,7 +213,7 @@ func (c *cluster) follower() *member {
 // endpoints returns the gRPC addresses of all members.
 func (c *cluster) endpoints() (addrs []string) {
 	for _, m := range c.members {
-		addrs = append(addrs, m.grpc)
+		addrs = append(addrs, m.GRPC)
 	}
 	return addrs
 }

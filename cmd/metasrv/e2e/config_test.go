@@ -29,15 +29,15 @@ func TestDocumentedConfiguration(t *testing.T) {
 	c := prepareCluster(t, dir)
 	var initialMembers []string
 	for i, m := range c.members {
-		initialMembers = append(initialMembers, fmt.Sprintf("%s=10.0.0.%d:3003", m.id, i+1), m.id+"="+m.raft)
+		initialMembers = append(initialMembers, fmt.Sprintf("%s=10.0.0.%d:3003", m.ID, i+1), m.ID+"="+m.Raft)
 	}
 	for _, m := range c.members {
-		text := strings.NewReplacer(append(initialMembers, `"m1"`, `"`+m.id+`"`, "/var/lib/metasrv", m.dir,
-			"10.0.0.1:3002", m.grpc, "10.0.0.1:3003", m.raft, "10.0.0.1:3004", m.http)...).Replace(documented)
+		text := strings.NewReplacer(append(initialMembers, `"m1"`, `"`+m.ID+`"`, "/var/lib/metasrv", m.Dir,
+			"10.0.0.1:3002", m.GRPC, "10.0.0.1:3003", m.Raft, "10.0.0.1:3004", m.HTTP)...).Replace(documented)
 		if strings.Contains(text, "10.0.0.") {
-			t.Fatalf("this configuration of %s names other machines:\n%s", m.id, text)
+			t.Fatalf("this configuration of %s names other machines:\n%s", m.ID, text)
 		}
-		m.config = filepath.Join(dir, m.id+".toml")
+		m.config = filepath.Join(dir, m.ID+".toml")
 		if err := os.WriteFile(m.config, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -47,7 +47,7 @@ func TestDocumentedConfiguration(t *testing.T) {
 	}
 	c.startAll()
 	eventually(t, "metactl status counts three members", func() bool {
-		out, _ := exec.Command(metactl, "status", "--endpoints", c.members[0].grpc).Output()
+		out, _ := exec.Command(metactl, "status", "--endpoints", c.members[0].GRPC).Output()
 		return strings.Contains(string(out), "1 more member may fail")
 	})
 }

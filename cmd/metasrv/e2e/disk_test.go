@@ -81,7 +81,7 @@ func fullDisk(t *testing.T, store string, diskMiB int) {
 	for _, m := range c.members {
 		select {
 		case <-m.Done():
-			t.Errorf("member %s has ended", m.id)
+			t.Errorf("member %s has ended", m.ID)
 		default:
 		}
 	}

@@ -77,10 +77,10 @@ func TestExpensiveRequests(t *testing.T) {
 	joined.group = other
 	c.start(joined)
 	c.connect(joined)
-	if _, err := cl.Maintenance().AddMember(t.Context(), &metasrvpb.AddMemberRequest{Id: joined.id, RaftAddr: joined.raft}); err != nil {
+	if _, err := cl.Maintenance().AddMember(t.Context(), &metasrvpb.AddMemberRequest{Id: joined.ID, RaftAddr: joined.Raft}); err != nil {
 		t.Fatal(err)
 	}
-	promote(t, cl, joined.id)
+	promote(t, cl, joined.ID)
 	e.check(t, cl, "after another member has joined")
 	t.Logf("peak memory %d MB since the restart, %d MB of the member that got the state",
 		peakMemory(t, e.m.PID())>>20, peakMemory(t, joined.PID())>>20)
@@ -111,7 +111,7 @@ func (e expensiveLoad) runProcess(t *testing.T) {
 	if e.scale > 1 {
 		cmd = exec.CommandContext(t.Context(), "nice", "-n", "10", os.Args[0])
 	}
-	cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%s %s %d", expensiveLoadVar, e.m.grpc, e.m.http, e.scale))
+	cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%s %s %d", expensiveLoadVar, e.m.GRPC, e.m.HTTP, e.scale))
 	out, err := cmd.CombinedOutput()
 	t.Logf("expensive requests:\n%s", out)
 	if err != nil {
@@ -122,10 +122,10 @@ func (e expensiveLoad) runProcess(t *testing.T) {
 // sendExpensiveLoad is the main function of the process that runProcess starts.
 func sendExpensiveLoad() (err error) {
 	e := expensiveLoad{m: &member{}}
-	if _, err := fmt.Sscan(os.Getenv(expensiveLoadVar), &e.m.grpc, &e.m.http, &e.scale); err != nil {
+	if _, err := fmt.Sscan(os.Getenv(expensiveLoadVar), &e.m.GRPC, &e.m.HTTP, &e.scale); err != nil {
 		return err
 	}
-	e.conn, err = grpc.NewClient(e.m.grpc, grpc.WithTransportCredentials(insecure.NewCredentials()),
+	e.conn, err = grpc.NewClient(e.m.GRPC, grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<30), grpc.MaxCallSendMsgSize(1<<30)))
 	if err != nil {
 		return err
@@ -171,7 +171,7 @@ func (e expensiveLoad) fill(t *testing.T) {
 	t.Helper()
 	size := strconv.Itoa(20 * e.scale)
 	cmd := exec.CommandContext(t.Context(), metactl, "bench", "heartbeat", "--nodes", size, "--regions", size, "--regions-per-table", "10",
-		"--warmup", "0", "--duration", "1h", "--keep", "--timeout", waitLimit.String(), "--endpoints", e.m.grpc)
+		"--warmup", "0", "--duration", "1h", "--keep", "--timeout", waitLimit.String(), "--endpoints", e.m.GRPC)
 	says, err := cmd.StderrPipe()
 	if err == nil {
 		err = cmd.Start()
@@ -362,7 +362,7 @@ func (e expensiveLoad) sendSlowBodies(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	return each(20*e.scale, func(int) error {
-		conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", e.m.http)
+		conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", e.m.HTTP)
 		if err != nil {
 			return nil // the member may refuse the connection
 		}

@@ -32,11 +32,11 @@ func TestFollowersRedirect(t *testing.T) {
 		return err
 	}
 	for name, call := range map[string]func() error{"Put": put, "Heartbeat": beat} {
-		eventually(t, name+" on a follower names the metasrv leader", func() bool { return leaderIn(call()) == leader.grpc })
+		eventually(t, name+" on a follower names the metasrv leader", func() bool { return leaderIn(call()) == leader.GRPC })
 	}
 	resp, err := metasrvpb.NewHeartbeatClient(follower.conn).AskLeader(ctx, &metasrvpb.AskLeaderRequest{})
-	if err != nil || resp.Leader.GetAddr() != leader.grpc {
-		t.Errorf("AskLeader on a follower: %v, %v; want %s", resp, err, leader.grpc)
+	if err != nil || resp.Leader.GetAddr() != leader.GRPC {
+		t.Errorf("AskLeader on a follower: %v, %v; want %s", resp, err, leader.GRPC)
 	}
 }
 

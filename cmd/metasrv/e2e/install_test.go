@@ -25,7 +25,7 @@ func TestWatchesAcrossASnapshotInstall(t *testing.T) {
 	l := newLinks(t, c.members)
 	for _, m := range c.members {
 		c.start(m)
-		l.RegisterProcess(m.id, m.PID())
+		l.RegisterProcess(m.ID, m.PID())
 		c.connect(m)
 	}
 	t.Cleanup(c.end)
@@ -72,7 +72,7 @@ func TestWatchesAcrossASnapshotInstall(t *testing.T) {
 		_, upTo := whole.reached()
 		reach("the load goes on", whole, 1, upTo+100)
 	}
-	l.ResetConnections(behind.id) // otherwise the follower could get all entries that it lacks from the delayed messages
+	l.ResetConnections(behind.ID) // otherwise the follower could get all entries that it lacks from the delayed messages
 	cut(c, behind, l.ResumeTraffic)
 	reach("the watches have begun again", lagging, 2, 0)
 	reach("the watches follow after the install", lagging, 2, written(t, cl)+100)
@@ -92,8 +92,8 @@ func TestWatchesAcrossASnapshotInstall(t *testing.T) {
 func cut(c *cluster, m *member, with func(from, to string)) {
 	for _, other := range c.members {
 		if other != m {
-			with(other.id, m.id)
-			with(m.id, other.id)
+			with(other.ID, m.ID)
+			with(m.ID, other.ID)
 		}
 	}
 }

@@ -57,7 +57,7 @@ func TestLargeClusterIsShown(t *testing.T) {
 		t.Run(test.command, func(t *testing.T) {
 			cmd := c.command(strings.Fields(test.command)...)
 			if os.Getenv("OVERLOAD") != "" {
-				cmd = exec.Command(metactl, append(strings.Fields(test.command), "--endpoints", e.m.grpc)...)
+				cmd = exec.Command(metactl, append(strings.Fields(test.command), "--endpoints", e.m.GRPC)...)
 			}
 			out, err := cmd.StdoutPipe()
 			if err != nil {

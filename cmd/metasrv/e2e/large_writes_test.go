@@ -45,12 +45,12 @@ func TestLargeWritesOnSlowDisks(t *testing.T) {
 	term := func() uint64 {
 		s, err := metasrvpb.NewClusterClient(leader.conn).Status(t.Context(), &metasrvpb.StatusRequest{})
 		if err != nil || !s.GetLeaderReady() {
-			t.Errorf("%s does not lead: %v, %v", leader.id, s, err)
+			t.Errorf("%s does not lead: %v, %v", leader.ID, s, err)
 		}
 		return s.GetTerm()
 	}
 	before := term()
-	conns := overload{connections: 10}.connect(t, leader.grpc)
+	conns := overload{connections: 10}.connect(t, leader.GRPC)
 	for _, m := range c.members {
 		m.disk.slow.Store(true)
 	}
@@ -105,9 +105,9 @@ func TestLargeWritesOnSlowDisks(t *testing.T) {
 	for _, m := range c.members {
 		const maxBytes = 600 << 20
 		peak := peakMemory(t, m.PID())
-		t.Logf("%s needed %d MB", m.id, peak>>20)
+		t.Logf("%s needed %d MB", m.ID, peak>>20)
 		if peak > maxBytes {
-			t.Errorf("%s needed %d MB, want at most %d", m.id, peak>>20, maxBytes>>20)
+			t.Errorf("%s needed %d MB, want at most %d", m.ID, peak>>20, maxBytes>>20)
 		}
 	}
 }

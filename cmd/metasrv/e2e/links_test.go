@@ -11,11 +11,11 @@ func newLinks(t *testing.T, members []*member) *links.ProxyNetwork {
 	l := links.New()
 	t.Cleanup(l.Close)
 	for _, m := range members {
-		via, err := l.StartProxy(m.id, m.raft)
+		via, err := l.StartProxy(m.ID, m.Raft)
 		if err != nil {
 			t.Fatal(err)
 		}
-		m.via = via
+		m.DialRaft = via
 	}
 	return l
 }

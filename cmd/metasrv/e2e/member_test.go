@@ -79,7 +79,7 @@ func TestMemberIsReplaced(t *testing.T) {
 	w := startWriter(t, cl)
 	lost := c.follower()
 	c.kill(lost)
-	if err := os.RemoveAll(lost.dir); err != nil {
+	if err := os.RemoveAll(lost.Dir); err != nil {
 		t.Fatal(err)
 	}
 	c.start(lost)
@@ -90,18 +90,18 @@ func TestMemberIsReplaced(t *testing.T) {
 
 	m4 := c.join("m4")
 	eventually(t, "m4 says what it waits for", func() bool {
-		return strings.Contains(m4.log(t), "metactl member add m4 --raft-addr "+m4.raft)
+		return strings.Contains(m4.log(t), "metactl member add m4 --raft-addr "+m4.Raft)
 	})
-	if _, err := cl.Maintenance().AddMember(t.Context(), &metasrvpb.AddMemberRequest{Id: "m4", RaftAddr: m4.raft}); err != nil {
+	if _, err := cl.Maintenance().AddMember(t.Context(), &metasrvpb.AddMemberRequest{Id: "m4", RaftAddr: m4.Raft}); err != nil {
 		t.Fatal(err)
 	}
 	promote(t, cl, "m4")
-	if _, err := cl.Maintenance().RemoveMember(t.Context(), &metasrvpb.RemoveMemberRequest{Id: lost.id}); err != nil {
+	if _, err := cl.Maintenance().RemoveMember(t.Context(), &metasrvpb.RemoveMemberRequest{Id: lost.ID}); err != nil {
 		t.Fatal(err)
 	}
 
 	leader := c.leader()
-	if _, err := cl.Maintenance().RemoveMember(t.Context(), &metasrvpb.RemoveMemberRequest{Id: leader.id, Shrink: true}); err != nil {
+	if _, err := cl.Maintenance().RemoveMember(t.Context(), &metasrvpb.RemoveMemberRequest{Id: leader.ID, Shrink: true}); err != nil {
 		t.Fatal(err)
 	}
 	<-leader.Done()

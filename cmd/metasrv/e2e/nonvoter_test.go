@@ -21,7 +21,7 @@ func TestHealthOfANewMember(t *testing.T) {
 
 	m4 := c.newcomer("m4")
 	eventuallySays(t, func() string {
-		out, _ := c.runMetactl("member", "add", "m4", "--raft-addr", m4.raft) // it may be repeated
+		out, _ := c.runMetactl("member", "add", "m4", "--raft-addr", m4.Raft) // it may be repeated
 		return out
 	}, "member m4 at ")
 	eventuallySays(t, status, "degraded; 1 more member may fail", "member m4 has not ")
@@ -42,7 +42,7 @@ func TestHealthOfAMemberThatWaits(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	m4 := c.join("m4")
-	add := "metactl member add m4 --raft-addr " + m4.raft
+	add := "metactl member add m4 --raft-addr " + m4.Raft
 	eventuallySays(t, func() string { return statusAt(m4, c.members[0]) }, "degraded; 1 more member may fail", add)
 	eventuallySays(t, func() string { return healthAt(m4) }, "unavailable", "member m4 takes no part in the cluster", add)
 }
@@ -55,7 +55,7 @@ func statusAt(members ...*member) string {
 
 // healthAt returns the health status at /v1/health of a member as text, or the error.
 func healthAt(m *member) string {
-	r, err := http.Get("http://" + m.http + "/v1/health")
+	r, err := http.Get("http://" + m.HTTP + "/v1/health")
 	if err != nil {
 		return err.Error()
 	}

@@ -72,7 +72,7 @@ func TestOverload(t *testing.T) {
 
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	conns := load.connect(t, m.grpc)
+	conns := load.connect(t, m.GRPC)
 	load.watch(ctx, t, conns)
 	silence := longestSilence(ctx, t, cl)
 	responded, refused := load.send(ctx, t, conns, disk)

@@ -74,7 +74,7 @@ func TestFaultyCertificateOfAMemberIsNamed(t *testing.T) {
 			c.members = c.members[:2]
 			t.Cleanup(c.end)
 			launch := func(m *member, cert certs.Files) certs.Files {
-				files := good(m.id)
+				files := good(m.ID)
 				certstest.ReplaceKeyPair(t, files, cert)
 				m.args = peerFlags(files)
 				c.start(m)
@@ -86,14 +86,14 @@ func TestFaultyCertificateOfAMemberIsNamed(t *testing.T) {
 			files := launch(c.members[1], wrong)
 			c.awaitOutput("status", name, why, "metactl cert create-member m2", "!systemctl start")
 			for _, m := range c.members {
-				eventually(t, m.id+" logs the certificate", func() bool { return strings.Contains(m.log(t), `certificate of \"faulty`) })
+				eventually(t, m.ID+" logs the certificate", func() bool { return strings.Contains(m.log(t), `certificate of \"faulty`) })
 			}
 			certstest.ReplaceKeyPair(t, files, good("m2"))
 			c.awaitOutput("status", "healthy", "!notice")
 
 			m3 := c.newcomer("m3")
 			files = launch(m3, wrong)
-			c.awaitOutput("member add m3 --raft-addr "+m3.raft, "m3")
+			c.awaitOutput("member add m3 --raft-addr "+m3.Raft, "m3")
 			c.awaitOutput("member promote m3", name, why)
 			c.awaitOutput("status", name, why, "!systemctl start", "!member add")
 			certstest.ReplaceKeyPair(t, files, good("m3"))
@@ -112,7 +112,7 @@ func TestCertificatesWithAndWithoutTheRole(t *testing.T) {
 	ca, c := certstest.NewExternalCA(t, "company"), prepareCluster(t, t.TempDir())
 	var files []certs.Files
 	for i, role := range []string{"member", "", ""} {
-		files = append(files, ca.Sign(certstest.CertTemplate(c.members[i].id, role, certstest.Year)))
+		files = append(files, ca.Sign(certstest.CertTemplate(c.members[i].ID, role, certstest.Year)))
 		c.members[i].args = append(peerFlags(files[i]), "--audit-log", "log")
 	}
 	c.startAll()
@@ -122,7 +122,7 @@ func TestCertificatesWithAndWithoutTheRole(t *testing.T) {
 	c.restart(c.members[2], append(c.members[2].args, "--peer-cert-allowed-cn", "m3, m1", "--peer-cert-allowed-cn", "m2")...)
 	c.awaitOutput("status", "healthy", "!notice")
 	for _, m := range c.members {
-		caller{files: ca.Sign(certstest.CertTemplate("grafana", "", certstest.Year))}.callRaft(t, m.raft)
+		caller{files: ca.Sign(certstest.CertTemplate("grafana", "", certstest.Year))}.callRaft(t, m.Raft)
 	}
 	c.awaitOutput("audit", "grafana", "TLS/peer", "UNAUTHENTICATED")
 }
@@ -135,7 +135,7 @@ func TestLeaderWithoutTheRoleJoinedMeanwhile(t *testing.T) {
 		return peerFlags(ca.Sign(certstest.CertTemplate(id, role, certstest.Year)))
 	}
 	for i, role := range []string{"member", "", ""} {
-		c.members[i].args = flags(c.members[i].id, role)
+		c.members[i].args = flags(c.members[i].ID, role)
 	}
 	c.startAll()
 	c.awaitOutput("status", "healthy")
@@ -144,7 +144,7 @@ func TestLeaderWithoutTheRoleJoinedMeanwhile(t *testing.T) {
 	m4.args = flags("m4", "")
 	c.start(m4)
 	c.connect(m4)
-	for _, command := range []string{"add m4 --raft-addr " + m4.raft, "promote m4", "transfer-leader m4"} {
+	for _, command := range []string{"add m4 --raft-addr " + m4.Raft, "promote m4", "transfer-leader m4"} {
 		c.awaitOutput("member "+command, "!metactl:")
 	}
 	c.start(c.members[0])
@@ -156,14 +156,14 @@ func TestMemberWithoutTheRoleMoves(t *testing.T) {
 	t.Parallel()
 	ca, c := certstest.NewExternalCA(t, "company"), prepareCluster(t, t.TempDir())
 	for i, role := range []string{"member", "member", ""} {
-		c.members[i].args = peerFlags(ca.Sign(certstest.CertTemplate(c.members[i].id, role, certstest.Year)))
+		c.members[i].args = peerFlags(ca.Sign(certstest.CertTemplate(c.members[i].ID, role, certstest.Year)))
 	}
 	c.startAll()
 	c.awaitOutput("status", "healthy")
 	m3 := c.members[2]
 	c.kill(m3)
-	m3.raft = freeAddrs(t, 1)[0]
-	c.awaitOutput("member update m3 --raft-addr "+m3.raft, "!metactl:")
+	m3.Raft = freeAddrs(t, 1)[0]
+	c.awaitOutput("member update m3 --raft-addr "+m3.Raft, "!metactl:")
 	c.start(m3)
 	c.awaitOutput("status", "healthy")
 }
@@ -178,8 +178,8 @@ func TestChangeOfTheCA(t *testing.T) {
 	admin := old.Sign(certstest.CertTemplate("ann", "admin", certstest.Year))
 	renewals := map[certs.Files]certs.Files{admin: next.Sign(certstest.CertTemplate("ann", "admin", certstest.Year))}
 	for _, m := range c.members {
-		f := old.Sign(certstest.CertTemplate(m.id, "member", certstest.Year))
-		renewals[f] = next.Sign(certstest.CertTemplate(m.id, "member", certstest.Year))
+		f := old.Sign(certstest.CertTemplate(m.ID, "member", certstest.Year))
+		renewals[f] = next.Sign(certstest.CertTemplate(m.ID, "member", certstest.Year))
 		m.args = append(peerFlags(f), "--cert-file", f.Cert, "--key-file", f.Key, "--trusted-ca-file", f.TrustedCA)
 		c.start(m)
 		c.connect(m)
@@ -192,7 +192,7 @@ func TestChangeOfTheCA(t *testing.T) {
 	}
 	defer cl.Close()
 	stolen := old.Sign(certstest.CertTemplate("eve", "admin", 24*time.Hour))
-	conn, err := grpc.NewClient(c.members[0].grpc, grpc.WithTransportCredentials(rpc.Client(certstest.Open(t, stolen))))
+	conn, err := grpc.NewClient(c.members[0].GRPC, grpc.WithTransportCredentials(rpc.Client(certstest.Open(t, stolen))))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -225,16 +225,16 @@ func TestForwardingWithTokensOnly(t *testing.T) {
 	t.Cleanup(c.end)
 	ca := certstest.New(t)
 	for _, m := range c.members {
-		f := ca.Member(m.id)
+		f := ca.Member(m.ID)
 		m.args = []string{"--cert-file", f.Cert, "--key-file", f.Key}
 		var err error
-		if m.conn, err = grpc.NewClient(m.grpc, grpc.WithTransportCredentials(rpc.Client(certstest.Open(t, certs.Files{TrustedCA: f.TrustedCA})))); err != nil {
+		if m.conn, err = grpc.NewClient(m.GRPC, grpc.WithTransportCredentials(rpc.Client(certstest.Open(t, certs.Files{TrustedCA: f.TrustedCA})))); err != nil {
 			t.Fatal(err)
 		}
 		c.start(m)
 	}
 	for _, m := range c.members {
-		eventually(t, "an early write at "+m.id, func() bool {
+		eventually(t, "an early write at "+m.ID, func() bool {
 			var put metasrvpb.PutResponse
 			err := m.conn.Invoke(caller{token: bootstrapToken}.with(t.Context()), greptimePackage+"Store/Put", &metasrvpb.PutRequest{Key: []byte("k")}, &put)
 			return err == nil && put.GetHeader().GetError() == nil

@@ -21,7 +21,7 @@ func TestProcessesTakeNoProxy(t *testing.T) {
 	}
 	c := prepareCluster(t, t.TempDir())
 	// Go never uses a proxy for loopback addresses and for "localhost". It does for "Localhost".
-	named := func(m *member) string { return strings.Replace(m.grpc, "127.0.0.1", "Localhost", 1) }
+	named := func(m *member) string { return strings.Replace(m.GRPC, "127.0.0.1", "Localhost", 1) }
 	for _, m := range c.members {
 		m.args = []string{"--advertise-grpc-addr", named(m)}
 	}

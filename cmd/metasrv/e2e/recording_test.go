@@ -49,7 +49,7 @@ type recording struct {
 
 // metrics returns a member's metrics page, or "" if it doesn't respond.
 func (m *member) metrics() string {
-	resp, err := http.Get("http://" + m.http + "/metrics")
+	resp, err := http.Get("http://" + m.HTTP + "/metrics")
 	if err != nil {
 		return ""
 	}
@@ -68,7 +68,7 @@ func (r *recording) checkNames(promtool string) {
 		cmd := exec.Command(promtool, "check", "metrics")
 		cmd.Stdin = strings.NewReader(m.metrics())
 		if out, err := cmd.CombinedOutput(); err != nil {
-			r.t.Errorf("promtool on the metrics of %s: %v\n%s", m.id, err, out)
+			r.t.Errorf("promtool on the metrics of %s: %v\n%s", m.ID, err, out)
 		}
 	}
 }
@@ -77,7 +77,7 @@ func (r *recording) checkNames(promtool string) {
 func (r *recording) scrape() scrape {
 	s := scrape{}
 	for _, m := range r.members {
-		target := fmt.Sprintf("instance=%q, job=%q", m.id, "metasrv")
+		target := fmt.Sprintf("instance=%q, job=%q", m.ID, "metasrv")
 		text := m.metrics()
 		if s["up{"+target+"}"] = "1"; text == "" {
 			s["up{"+target+"}"] = "0"

@@ -49,14 +49,14 @@ func save(t *testing.T, cl *client.Client, path string) {
 // startSingle starts one member, which becomes the only one of the cluster.
 func (c *cluster) startSingle(m *member) *client.Client {
 	c.t.Helper()
-	m.joins = true // its folder has all that it needs
+	m.Joins = true // its folder has all that it needs
 	c.start(m)
 	c.connect(m)
-	eventually(c.t, m.id+" leads", func() bool {
+	eventually(c.t, m.ID+" leads", func() bool {
 		s, err := metasrvpb.NewClusterClient(m.conn).Status(c.t.Context(), &metasrvpb.StatusRequest{})
 		return err == nil && s.LeaderReady && s.Quarantined
 	})
-	cl, err := client.New(client.Config{Endpoints: []string{m.grpc}, CallTimeout: waitLimit})
+	cl, err := client.New(client.Config{Endpoints: []string{m.GRPC}, CallTimeout: waitLimit})
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -85,16 +85,16 @@ func TestRestoreKeepsWhatItDoesNotKnow(t *testing.T) {
 		c.kill(m)
 	}
 	first := c.members[0]
-	dir := first.dir + "-restored"
-	out, err := metasrvCommand("restore", file, "--member-id", first.id, "--data-dir", dir, "--raft-addr", first.raft)
+	dir := first.Dir + "-restored"
+	out, err := metasrvCommand("restore", file, "--member-id", first.ID, "--data-dir", dir, "--raft-addr", first.Raft)
 	if err != nil || !strings.Contains(out, "metactl quarantine end") {
 		t.Fatalf("restore: %v\n%s", err, out)
 	}
-	if out, err := metasrvCommand("restore", file, "--member-id", first.id, "--data-dir", dir, "--raft-addr", first.raft); err == nil ||
+	if out, err := metasrvCommand("restore", file, "--member-id", first.ID, "--data-dir", dir, "--raft-addr", first.Raft); err == nil ||
 		!strings.Contains(out, "can only be restored into an empty folder") {
 		t.Errorf("restore over a folder: %v\n%s", err, out)
 	}
-	first.dir = dir
+	first.Dir = dir
 	restored := c.startSingle(first)
 
 	unknown := func() int {
@@ -148,7 +148,7 @@ func TestRecover(t *testing.T) {
 		}
 	}
 	last := c.leader()
-	args := []string{"recover", "--member-id", last.id, "--data-dir", last.dir, "--raft-addr", last.raft}
+	args := []string{"recover", "--member-id", last.ID, "--data-dir", last.Dir, "--raft-addr", last.Raft}
 	if out, err := metasrvCommand(args...); err == nil || !strings.Contains(out, "in use by process") {
 		t.Errorf("recovered a member that runs: %v\n%s", err, out)
 	}
@@ -182,8 +182,8 @@ func TestRecover(t *testing.T) {
 		}
 		c.start(m)
 		<-m.Done()
-		if !strings.Contains(m.log(t), "was restored or recovered without member "+m.id) {
-			t.Errorf("%s came back and ended with\n%s", m.id, lastLines(m.log(t), 3))
+		if !strings.Contains(m.log(t), "was restored or recovered without member "+m.ID) {
+			t.Errorf("%s came back and ended with\n%s", m.ID, lastLines(m.log(t), 3))
 		}
 	}
 }

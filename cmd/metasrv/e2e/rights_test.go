@@ -43,11 +43,11 @@ func TestRights(t *testing.T) {
 	t.Run("callers", func(t *testing.T) { // waits for all
 		for i, m := range c.members {
 			for _, who := range callers {
-				t.Run(m.id+" "+who.name, func(t *testing.T) {
+				t.Run(m.ID+" "+who.name, func(t *testing.T) {
 					t.Parallel()
-					who.callRPCs(t, m.grpc, rpcs)
-					who.callPaths(t, m.http, profilers[i])
-					who.callRaft(t, m.raft)
+					who.callRPCs(t, m.GRPC, rpcs)
+					who.callPaths(t, m.HTTP, profilers[i])
+					who.callRaft(t, m.Raft)
 				})
 			}
 		}
@@ -63,13 +63,13 @@ func newSecuredCluster(t *testing.T, ca *certstest.CA) (c *cluster, profilers []
 	c, profilers = prepareCluster(t, t.TempDir(), "--auth", "--bootstrap-token-file", writeBootstrap(t)), freeAddrs(t, 3)
 	admin := rpc.Client(certstest.Open(t, ca.Client("admin", "admin")))
 	for i, m := range c.members {
-		files := ca.Member(m.id)
+		files := ca.Member(m.ID)
 		m.args = []string{
 			"--cert-file", files.Cert, "--key-file", files.Key, "--trusted-ca-file", files.TrustedCA, "--client-cert-auth",
 			"--peer-cert-file", files.Cert, "--peer-key-file", files.Key, "--peer-trusted-ca-file", files.TrustedCA, "--peer-client-cert-auth",
 			"--pprof-addr", profilers[i],
 		}
-		conn, err := grpc.NewClient(m.grpc, grpc.WithTransportCredentials(admin))
+		conn, err := grpc.NewClient(m.GRPC, grpc.WithTransportCredentials(admin))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -97,7 +97,7 @@ func (c *cluster) callers(ca *certstest.CA) []caller {
 		{name: "revoked token", files: admin, token: "revoked", lacks: []string{"the token is unknown or was revoked"}},
 		{name: "expired token", files: admin, token: "expired", lacks: []string{`the token "expired" has expired`}},
 	}
-	cl, err := client.New(client.Config{Endpoints: []string{c.members[0].grpc}, CallTimeout: waitLimit, TLS: admin})
+	cl, err := client.New(client.Config{Endpoints: []string{c.members[0].GRPC}, CallTimeout: waitLimit, TLS: admin})
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -58,7 +58,7 @@ func TestSecretsStaySecret(t *testing.T) {
 	c.refused("metasrv_unknown-token", "the token is unknown", "node", "list")
 	c.metactl(admin, "kv", "put", "k", value)
 	c.refused(admin, "key is empty", "kv", "put", "", value)
-	cl, err := client.New(client.Config{Endpoints: []string{c.leader().grpc}, TLS: c.files, Token: admin, CallTimeout: waitLimit})
+	cl, err := client.New(client.Config{Endpoints: []string{c.leader().GRPC}, TLS: c.files, Token: admin, CallTimeout: waitLimit})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -116,7 +116,7 @@ func TestSecretsStaySecret(t *testing.T) {
 			secret{"the hash of a token", base64.StdEncoding.EncodeToString(hash), false})
 	}
 	for _, m := range c.members {
-		text, err := os.ReadFile(filepath.Join(filepath.Dir(c.files.Key), m.id+".key"))
+		text, err := os.ReadFile(filepath.Join(filepath.Dir(c.files.Key), m.ID+".key"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -143,7 +143,7 @@ func TestSecretsStaySecret(t *testing.T) {
 	}
 	for _, m := range c.members { // the search would find nothing in empty files
 		if !strings.Contains(m.log(t), "level=DEBUG") {
-			t.Errorf("%s has no debug log", m.id)
+			t.Errorf("%s has no debug log", m.ID)
 		}
 	}
 }
@@ -234,8 +234,8 @@ func (c *authCluster) saveBundle(token string) {
 		"log.txt", "config.toml", "metrics.txt", "system.json", "goroutines.txt", "goroutines.pprof", "heap.pprof", "cpu.pprof", "mutex.pprof",
 	} {
 		for _, m := range c.members {
-			if !names[m.id+"/"+want] {
-				c.t.Errorf("the bundle lacks %s of %s", want, m.id)
+			if !names[m.ID+"/"+want] {
+				c.t.Errorf("the bundle lacks %s of %s", want, m.ID)
 			}
 		}
 	}

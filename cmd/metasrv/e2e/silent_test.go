@@ -47,13 +47,13 @@ func TestKilledMemberIsSilent(t *testing.T) {
 	c := newCluster(t)
 	killed := c.follower()
 	c.kill(killed)
-	silent := regexp.MustCompile(`(?m)^` + killed.id + ` +voter, silent for \d`)
+	silent := regexp.MustCompile(`(?m)^` + killed.ID + ` +voter, silent for \d`)
 	eventually(t, "it is listed as silent", func() bool {
 		out, err := c.runMetactl("member", "list")
 		return err == nil && silent.MatchString(out)
 	})
-	out, err := c.runMetactl("member", "remove", killed.id)
-	if err != nil || !strings.Contains(out, "If it only restarts, wait for it") || !strings.Contains(out, "removed member "+killed.id) {
+	out, err := c.runMetactl("member", "remove", killed.ID)
+	if err != nil || !strings.Contains(out, "If it only restarts, wait for it") || !strings.Contains(out, "removed member "+killed.ID) {
 		t.Errorf("removal: %v, says %q", err, out)
 	}
 }

@@ -122,7 +122,7 @@ func (s *soak) begin(i int) {
 	m := s.members[i]
 	s.runs[i].Add(1)
 	s.start(m)
-	s.links.RegisterProcess(m.id, m.PID())
+	s.links.RegisterProcess(m.ID, m.PID())
 }
 
 // round lets clients work under faults, waits until the faults are over, and checks the history.
@@ -140,8 +140,8 @@ func (s *soak) round(number int) *linear.Report {
 		load.Tables = append(load.Tables, fmt.Sprintf("r%d_%c", number, 'a'+i))
 	}
 	for i, m := range s.members {
-		load.Members = append(load.Members, workload.Member{ID: m.id, Conn: s.conns[i], ProcessName: func() string {
-			return fmt.Sprintf("%s life %d", m.id, s.runs[i].Load())
+		load.Members = append(load.Members, workload.Member{ID: m.ID, Conn: s.conns[i], ProcessName: func() string {
+			return fmt.Sprintf("%s life %d", m.ID, s.runs[i].Load())
 		}})
 	}
 	ctx, stop := context.WithTimeout(s.t.Context(), min(soakRound, s.duration))
@@ -216,19 +216,19 @@ var soakFaults = []struct {
 	}},
 	{"links held", func(ctx context.Context, s *soak, i int, _ *member, lasts time.Duration) {
 		for _, other := range s.members {
-			s.links.PauseTraffic(s.members[i].id, other.id)
-			s.links.PauseTraffic(other.id, s.members[i].id)
+			s.links.PauseTraffic(s.members[i].ID, other.ID)
+			s.links.PauseTraffic(other.ID, s.members[i].ID)
 		}
 		sleep.For(ctx, lasts)
 		for _, other := range s.members {
-			s.links.ResumeTraffic(s.members[i].id, other.id)
-			s.links.ResumeTraffic(other.id, s.members[i].id)
+			s.links.ResumeTraffic(s.members[i].ID, other.ID)
+			s.links.ResumeTraffic(other.ID, s.members[i].ID)
 		}
 	}},
 	{"link held one way", func(ctx context.Context, s *soak, i int, peer *member, lasts time.Duration) {
-		s.links.PauseTraffic(s.members[i].id, peer.id)
+		s.links.PauseTraffic(s.members[i].ID, peer.ID)
 		sleep.For(ctx, lasts)
-		s.links.ResumeTraffic(s.members[i].id, peer.id)
+		s.links.ResumeTraffic(s.members[i].ID, peer.ID)
 	}},
 	{"slow disk", func(ctx context.Context, s *soak, i int, _ *member, lasts time.Duration) {
 		s.slowDisks(ctx, lasts, s.members[i])
@@ -242,13 +242,13 @@ var soakFaults = []struct {
 		s.begin(i)
 	}},
 	{"links reset", func(_ context.Context, s *soak, i int, _ *member, _ time.Duration) {
-		s.links.ResetConnections(s.members[i].id)
+		s.links.ResetConnections(s.members[i].ID)
 	}},
 	{"transfer", func(ctx context.Context, s *soak, i int, peer *member, _ time.Duration) {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
 		// The request may be refused, for example while there is no leader.
-		_, _ = metasrvpb.NewMaintenanceClient(s.library).TransferLeadership(ctx, &metasrvpb.TransferLeadershipRequest{Id: peer.id})
+		_, _ = metasrvpb.NewMaintenanceClient(s.library).TransferLeadership(ctx, &metasrvpb.TransferLeadershipRequest{Id: peer.ID})
 	}},
 	{"kill -9 of all", func(ctx context.Context, s *soak, _ int, _ *member, lasts time.Duration) {
 		for _, m := range s.members {

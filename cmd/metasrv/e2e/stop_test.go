@@ -38,7 +38,7 @@ func TestLeaderThatStopsHandsOverBeforeCallsEnd(t *testing.T) {
 		t.Errorf("the member ended with %s", state)
 	}
 	if next := c.leader(); next == old {
-		t.Errorf("%s leads after its stop", old.id)
+		t.Errorf("%s leads after its stop", old.ID)
 	}
 	queue.release(t)
 	gaps.end(t)
@@ -211,7 +211,7 @@ func startWaiting(t *testing.T, cl *client.Client, on *member) *waitingCalls {
 		t.Fatal(err)
 	}
 	w.stream(t, "watch", func() error { _, err := watch.Recv(); return err })
-	if w.http, err = net.Dial("tcp", on.http); err != nil {
+	if w.http, err = net.Dial("tcp", on.HTTP); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := w.http.Write([]byte("GET /metrics HTTP/1.1\r\n")); err != nil {
@@ -259,7 +259,7 @@ func (w *waitingCalls) end(t *testing.T, handsOver *member) {
 			successor = d.GetLeader().GetGrpcAddr()
 		}
 	}
-	if successor == "" || successor == handsOver.grpc {
+	if successor == "" || successor == handsOver.GRPC {
 		t.Errorf("the call that waits for a lock ended with %v, which names no successor", err)
 	}
 }

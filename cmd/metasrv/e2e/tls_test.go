@@ -27,7 +27,7 @@ func (c *cluster) createCerts(dir string) (admin certs.Files) {
 	}
 	create("create-ca")
 	for _, m := range c.members {
-		create("create-member", m.id, "--host", "127.0.0.1")
+		create("create-member", m.ID, "--host", "127.0.0.1")
 	}
 	create("create-client", "alice", "--role", "admin")
 	create("create-client", "bob", "--role", "reader")
@@ -44,7 +44,7 @@ func (c *cluster) restart(m *member, args ...string) {
 	<-m.Done()
 	m.args = args
 	c.start(m)
-	eventually(c.t, m.id+" knows a metasrv leader", func() bool {
+	eventually(c.t, m.ID+" knows a metasrv leader", func() bool {
 		s, err := metasrvpb.NewClusterClient(m.conn).Status(c.t.Context(), &metasrvpb.StatusRequest{})
 		return err == nil && s.GetLeader() != nil
 	})
@@ -60,7 +60,7 @@ func TestSwitchToTLS(t *testing.T) {
 	dir := t.TempDir()
 	admin := c.createCerts(dir)
 	flags := func(m *member) []string {
-		cert, key := filepath.Join(dir, m.id+".crt"), filepath.Join(dir, m.id+".key")
+		cert, key := filepath.Join(dir, m.ID+".crt"), filepath.Join(dir, m.ID+".key")
 		return []string{
 			"--cert-file", cert, "--key-file", key, "--trusted-ca-file", admin.TrustedCA, "--client-cert-auth",
 			"--peer-cert-file", cert, "--peer-key-file", key, "--peer-trusted-ca-file", admin.TrustedCA, "--peer-client-cert-auth",
@@ -91,7 +91,7 @@ func TestSwitchToTLS(t *testing.T) {
 	w = startWriter(t, encrypted)
 	for _, m := range c.members {
 		_ = m.conn.Close()
-		if m.conn, err = grpc.NewClient(m.grpc, grpc.WithTransportCredentials(rpc.Client(store))); err != nil {
+		if m.conn, err = grpc.NewClient(m.GRPC, grpc.WithTransportCredentials(rpc.Client(store))); err != nil {
 			t.Fatal(err)
 		}
 		c.restart(m, append(flags(m), "--auth")...)

@@ -25,15 +25,15 @@ func TestTraceOfAWrite(t *testing.T) {
 	const put, session = "metasrv.v1.Store/Put", "metasrv.v1.Cluster/OpenSession"
 	command := []string{"metactl: metactl kv put", "metactl: call " + put}
 	ways := [][]string{
-		append(command[:2:2], "metactl: "+session, "metasrv "+follower.id+": "+session), // refused
-		append(command[:2:2], "metactl: "+session, "metasrv "+leader.id+": "+session),
+		append(command[:2:2], "metactl: "+session, "metasrv "+follower.ID+": "+session), // refused
+		append(command[:2:2], "metactl: "+session, "metasrv "+leader.ID+": "+session),
 	}
 	for _, stage := range []string{"raft.wait", "raft.log_write", "raft.replicate", "raft.execute"} {
 		ways = append(ways, append(command[:2:2],
-			"metactl: "+put, "metasrv "+leader.id+": "+put, "metasrv "+leader.id+": raft.propose", "metasrv "+leader.id+": "+stage))
+			"metactl: "+put, "metasrv "+leader.ID+": "+put, "metasrv "+leader.ID+": raft.propose", "metasrv "+leader.ID+": "+stage))
 	}
 	received.AwaitTrace(func() {
-		out, err := exec.Command(metactl, "--endpoints", follower.grpc, "kv", "put", "secret-key", "secret-value").CombinedOutput()
+		out, err := exec.Command(metactl, "--endpoints", follower.GRPC, "kv", "put", "secret-key", "secret-value").CombinedOutput()
 		if err != nil {
 			t.Logf("put: %v: %s", err, out) // on a busy machine it may time out
 		}
@@ -51,8 +51,8 @@ func TestTraceOfAWrite(t *testing.T) {
 	}, func(s *tracingtest.Span) bool {
 		return hex.EncodeToString(s.TraceId) == trace && hex.EncodeToString(s.ParentSpanId) == parent
 	}, []string{
-		"metasrv " + follower.id + ": " + early, "metasrv " + follower.id + ": " + early, // it serves the request, and forwards it
-		"metasrv " + leader.id + ": " + early, "metasrv " + leader.id + ": raft.propose", "metasrv " + leader.id + ": raft.log_write",
+		"metasrv " + follower.ID + ": " + early, "metasrv " + follower.ID + ": " + early, // it serves the request, and forwards it
+		"metasrv " + leader.ID + ": " + early, "metasrv " + leader.ID + ": raft.propose", "metasrv " + leader.ID + ": raft.log_write",
 	})
 
 	// The message of an error has the name that the client has sent, and its span must not have it.
@@ -62,7 +62,7 @@ func TestTraceOfAWrite(t *testing.T) {
 		if client.Reason(err) != metasrv.ErrCatalogNotFound.Reason || !strings.Contains(err.Error(), "secret_name") {
 			t.Errorf("a catalog that doesn't exist was dropped: %v", err)
 		}
-	}, func(s *tracingtest.Span) bool { return s.Name == drop }, []string{"metasrv " + leader.id + ": " + drop})
+	}, func(s *tracingtest.Span) bool { return s.Name == drop }, []string{"metasrv " + leader.ID + ": " + drop})
 	if log := leader.log(t); !strings.Contains(log, "trace_id="+trace) {
 		t.Errorf("the log doesn't name the trace of the refused request")
 	}

@@ -17,9 +17,9 @@ func TestMemberWithoutItsVolume(t *testing.T) {
 	c.kill(m)
 	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()
-	out, err := exec.CommandContext(ctx, binary, "server", "--member-id", m.id, "--data-dir", filepath.Join(t.TempDir(), "empty"),
-		"--grpc-addr", m.grpc, "--raft-addr", m.raft, "--http-addr", m.http, "--initial-cluster-state", "new").CombinedOutput()
-	if err == nil || ctx.Err() != nil || !strings.Contains(string(out), "metactl member remove "+m.id) {
+	out, err := exec.CommandContext(ctx, binary, "server", "--member-id", m.ID, "--data-dir", filepath.Join(t.TempDir(), "empty"),
+		"--grpc-addr", m.GRPC, "--raft-addr", m.Raft, "--http-addr", m.HTTP, "--initial-cluster-state", "new").CombinedOutput()
+	if err == nil || ctx.Err() != nil || !strings.Contains(string(out), "metactl member remove "+m.ID) {
 		t.Errorf("ended with %v: %s", err, out)
 	}
 }

@@ -64,7 +64,7 @@ func TestStoreWatchAcrossKilledMembers(t *testing.T) {
 	var histories []*history
 	for i := range 4 {
 		// Each watch begins at another member. Afterwards it may use any of them.
-		endpoints := []string{c.members[(i+1)%3].grpc, c.members[i%3].grpc, c.members[(i+2)%3].grpc}
+		endpoints := []string{c.members[(i+1)%3].GRPC, c.members[i%3].GRPC, c.members[(i+2)%3].GRPC}
 		watching, err := client.New(client.Config{Endpoints: endpoints, CallTimeout: waitLimit})
 		if err != nil {
 			t.Fatal(err)

@@ -144,12 +144,12 @@ func (w topics) reached() (runs int, revision uint64) {
 func watchAll(ctx context.Context, t *testing.T, m *member, minRevision uint64, wg *sync.WaitGroup) topics {
 	// The client learns the other members, and would resume a watch there if this one is cut off.
 	dial := func(ctx context.Context, addr string) (net.Conn, error) {
-		if addr != m.grpc {
+		if addr != m.GRPC {
 			return nil, syscall.ECONNREFUSED
 		}
 		return (&net.Dialer{}).DialContext(ctx, "tcp", addr)
 	}
-	cl, err := client.New(client.Config{Endpoints: []string{m.grpc}, CallTimeout: waitLimit, DialOptions: []grpc.DialOption{
+	cl, err := client.New(client.Config{Endpoints: []string{m.GRPC}, CallTimeout: waitLimit, DialOptions: []grpc.DialOption{
 		grpc.WithContextDialer(dial), grpc.WithTransportCredentials(insecure.NewCredentials()),
 	}})
 	if err != nil {

@@ -291,10 +291,10 @@ func (c *chaosRun) printSummary() {
 // start starts the processes behind proxies, and prepares the cluster.
 func (c *chaosRun) start(ctx context.Context) (err error) {
 	for _, m := range c.cluster.Members {
-		if m.DialGRPC, err = c.links.StartProxy(m.ID, m.GRPC); err != nil {
+		if m.DialGRPC, err = c.links.StartProxy(m.Machine, m.GRPC); err != nil {
 			return err
 		}
-		if m.DialRaft, err = c.links.StartProxy(m.ID, m.Raft); err != nil {
+		if m.DialRaft, err = c.links.StartProxy(m.Machine, m.Raft); err != nil {
 			return err
 		}
 	}
@@ -431,7 +431,7 @@ func (c *chaosRun) startMember(m *local.Member) error {
 	if err := c.cluster.StartMember(m, args...); err != nil {
 		return err
 	}
-	c.watchProcess(m.ID, m.Process)
+	c.watchProcess(m.Machine, m.Process)
 	return nil
 }
 

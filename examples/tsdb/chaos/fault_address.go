@@ -49,26 +49,26 @@ var memberAddressFaults = []fault{
 	{"new address of member", 2, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		m := f.randomMember(ctx, r)
 		m.Process.Kill()
-		m.DialRaft = f.moveProxyToNewPort(m.DialRaft, m.ID, m.Raft)
+		m.DialRaft = f.moveProxyToNewPort(m.DialRaft, m.Machine, m.Raft)
 		if m != f.cluster.Members[0] { // keep one stable endpoint for nodes that miss the changes
-			f.cluster.SetAdvertisedAddr(m, f.moveProxyToNewPort(m.DialGRPC, m.ID, m.GRPC))
+			f.cluster.SetAdvertisedAddr(m, f.moveProxyToNewPort(m.DialGRPC, m.Machine, m.GRPC))
 		}
-		f.retry(m.Name+" has its new address", func(ctx context.Context) error {
-			_, err := f.client.Maintenance().UpdateMember(ctx, &metasrvpb.UpdateMemberRequest{Id: m.Name, RaftAddr: m.DialRaft})
+		f.retry(m.ID+" has its new address", func(ctx context.Context) error {
+			_, err := f.client.Maintenance().UpdateMember(ctx, &metasrvpb.UpdateMemberRequest{Id: m.ID, RaftAddr: m.DialRaft})
 			return err
 		})
 		f.restartMember(m)
 		// Wait until the member has persisted its new address. Before that, it could not restart
 		// while the other members are down.
 		f.awaitReady(m)
-		return m.Name
+		return m.ID
 	}},
 	{"swap addresses of members", 2, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		stale, members := randomDuration(r, 500*time.Millisecond, 4*time.Second), f.cluster.Members
 		route := func(to []*local.Member) {
 			for i, m := range members {
-				f.links.Redirect(m.DialGRPC, to[i].ID, to[i].GRPC)
-				f.links.Redirect(m.DialRaft, to[i].ID, to[i].Raft)
+				f.links.Redirect(m.DialGRPC, to[i].Machine, to[i].GRPC)
+				f.links.Redirect(m.DialRaft, to[i].Machine, to[i].Raft)
 			}
 		}
 		for _, m := range members {

@@ -53,7 +53,7 @@ var combinedFaults = []fault{
 		if what == "" {
 			return ""
 		}
-		return fmt.Sprintf("%s was away for %s; %s", m.Name, away, what)
+		return fmt.Sprintf("%s was away for %s; %s", m.ID, away, what)
 	}},
 	{"target of a drain dies", 2, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		d, away := f.reserveRandomNode(r), randomDuration(r, 0, 14*time.Second)

@@ -91,7 +91,7 @@ func (f *faultInjector) restartDatanode(d *local.Datanode) {
 func (f *faultInjector) memberNames() []string {
 	var names []string
 	for _, m := range f.cluster.Members {
-		names = append(names, m.ID)
+		names = append(names, m.Machine)
 	}
 	return names
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"sync"
 	"time"
 
@@ -22,28 +23,28 @@ var memberFaults = []fault{
 		m.Process.Kill()
 		loadgen.Sleep(ctx, away)
 		f.restartMember(m)
-		return fmt.Sprintf("%s was away for %s", m.Name, away)
+		return fmt.Sprintf("%s was away for %s", m.ID, away)
 	}},
 	{"pause member", 5, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		m, duration := f.randomMember(ctx, r), randomDuration(r, 100*time.Millisecond, 5*time.Second)
 		m.Process.Pause()
 		loadgen.Sleep(ctx, duration)
 		m.Process.Resume()
-		return fmt.Sprintf("%s stood still for %s", m.Name, duration)
+		return fmt.Sprintf("%s stood still for %s", m.ID, duration)
 	}},
 	{"cut member", 4, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		m, duration := f.randomMember(ctx, r), randomDuration(r, 500*time.Millisecond, 5*time.Second)
-		f.partitionNetwork(ctx, duration, m.ID, f.memberNames(), true, true)
-		return fmt.Sprintf("%s from the other members for %s", m.Name, duration)
+		f.partitionNetwork(ctx, duration, m.Machine, f.memberNames(), true, true)
+		return fmt.Sprintf("%s from the other members for %s", m.ID, duration)
 	}},
 	{"transfer metasrv leadership", 2, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		m := f.cluster.Members[r.IntN(len(f.cluster.Members))]
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
-		if _, err := f.client.Maintenance().TransferLeadership(ctx, &metasrvpb.TransferLeadershipRequest{Id: m.Name}); err != nil {
+		if _, err := f.client.Maintenance().TransferLeadership(ctx, &metasrvpb.TransferLeadershipRequest{Id: m.ID}); err != nil {
 			return "" // for example, there is no metasrv leader now
 		}
-		return m.Name
+		return m.ID
 	}},
 	{"kill all members", 1, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		away := randomDuration(r, 0, time.Second)
@@ -61,7 +62,7 @@ var memberFaults = []fault{
 		took := f.stopMembers(m)
 		loadgen.Sleep(ctx, away)
 		f.restartMember(m)
-		return fmt.Sprintf("%s ended in order within %s, and was away for %s", m.Name, took, away)
+		return fmt.Sprintf("%s ended in order within %s, and was away for %s", m.ID, took, away)
 	}},
 	{"stop all members", 1, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		away := randomDuration(r, 0, time.Second)
@@ -118,7 +119,7 @@ func (f *faultInjector) restartGracefully(m *local.Member) {
 }
 
 func (f *faultInjector) awaitReady(m *local.Member) {
-	f.retry(m.Name+" is ready after its restart", func(ctx context.Context) error {
+	f.retry(m.ID+" is ready after its restart", func(ctx context.Context) error {
 		if !m.Ready(ctx) {
 			return errors.New("it says that it is not")
 		}
@@ -142,7 +143,7 @@ func (f *faultInjector) stopMembers(members ...*local.Member) time.Duration {
 // replaceMember removes m from the cluster and adds a new member with an empty data directory. If
 // lost is true, it kills m first, to simulate a lost machine.
 func (f *faultInjector) replaceMember(m *local.Member, lost bool) string {
-	began, old, folder := time.Now(), m.Name, f.cluster.DataDir(m)
+	began, old, folder := time.Now(), m.ID, m.Dir
 	if lost {
 		m.Process.Kill()
 	}
@@ -163,25 +164,26 @@ func (f *faultInjector) replaceMember(m *local.Member, lost bool) string {
 	f.reportIfError(os.RemoveAll(folder))
 	f.assignNewID(m)
 	f.joinAsVoter(m)
-	return fmt.Sprintf("%s by %s within %s, lost before: %t", old, m.Name, time.Since(began).Round(time.Millisecond), lost)
+	return fmt.Sprintf("%s by %s within %s, lost before: %t", old, m.ID, time.Since(began).Round(time.Millisecond), lost)
 }
 
 // assignNewID assigns m a member id that has never been used.
 func (f *faultInjector) assignNewID(m *local.Member) {
 	f.replacedMembers++
-	m.Name = fmt.Sprintf("m%d", numMembers+f.replacedMembers)
+	m.ID = fmt.Sprintf("m%d", numMembers+f.replacedMembers)
+	m.Dir, m.Joins = filepath.Join(f.cluster.Dir, m.ID), true
 }
 
 // joinAsVoter starts m with an empty data directory, adds it to the cluster, and promotes it to a
 // voter.
 func (f *faultInjector) joinAsVoter(m *local.Member) {
 	f.restartMember(m)
-	f.retry(m.Name+" is added", func(ctx context.Context) error {
-		_, err := f.client.Maintenance().AddMember(ctx, &metasrvpb.AddMemberRequest{Id: m.Name, RaftAddr: m.DialRaft})
+	f.retry(m.ID+" is added", func(ctx context.Context) error {
+		_, err := f.client.Maintenance().AddMember(ctx, &metasrvpb.AddMemberRequest{Id: m.ID, RaftAddr: m.DialRaft})
 		return err
 	})
-	f.retry(m.Name+" is promoted", func(ctx context.Context) error {
-		_, err := f.client.Maintenance().PromoteMember(ctx, &metasrvpb.PromoteMemberRequest{Id: m.Name})
+	f.retry(m.ID+" is promoted", func(ctx context.Context) error {
+		_, err := f.client.Maintenance().PromoteMember(ctx, &metasrvpb.PromoteMemberRequest{Id: m.ID})
 		return err
 	})
 }

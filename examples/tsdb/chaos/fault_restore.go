@@ -80,13 +80,13 @@ func (f *faultInjector) restoreBackup(ctx context.Context, file string, late tim
 		m.Process.Kill()
 	}
 	for _, m := range f.cluster.Members {
-		if err := os.RemoveAll(f.cluster.DataDir(m)); err != nil {
+		if err := os.RemoveAll(m.Dir); err != nil {
 			return err
 		}
 		f.assignNewID(m)
 	}
 	first := f.cluster.Members[0]
-	if err := f.runCommand(ctx, f.bin.Metasrv, "restore", file, "--member-id", first.Name, "--data-dir", f.cluster.DataDir(first),
+	if err := f.runCommand(ctx, f.bin.Metasrv, "restore", file, "--member-id", first.ID, "--data-dir", first.Dir,
 		"--raft-addr", first.Raft, "--advertise-raft-addr", first.DialRaft); err != nil {
 		return err
 	}

@@ -157,7 +157,7 @@ func killMetasrvLeader(ctx context.Context, f *faultInjector, _ *rand.Rand, _ *m
 	}
 	m.Process.Kill()
 	f.restartMember(m)
-	return m.Name + " died"
+	return m.ID + " died"
 }
 
 // changeRegions runs a change, and returns its last state and a log description. If the change did

@@ -123,11 +123,11 @@ func restartFrontendAction(i int, old bool) func(*faultInjector) {
 
 // transferLeadership makes a member the metasrv leader.
 func (f *faultInjector) transferLeadership(m *local.Member) {
-	f.retry(m.Name+" leads", func(ctx context.Context) error {
+	f.retry(m.ID+" leads", func(ctx context.Context) error {
 		if f.cluster.Leader(ctx) == m {
 			return nil
 		}
-		_, err := f.client.Maintenance().TransferLeadership(ctx, &metasrvpb.TransferLeadershipRequest{Id: m.Name})
+		_, err := f.client.Maintenance().TransferLeadership(ctx, &metasrvpb.TransferLeadershipRequest{Id: m.ID})
 		return errors.Join(err, errors.New("another member leads"))
 	})
 }

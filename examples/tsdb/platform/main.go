@@ -17,6 +17,7 @@ import (
 
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
+	"github.com/metasrv/metasrv/internal/localcluster"
 )
 
 func main() {
@@ -66,7 +67,7 @@ func run() error {
 		environment: datanodes.environment(*ca, *plaintext), speed: *speed,
 	}
 	for _, e := range strings.Split(*endpoints, ",") {
-		nodes.cluster.Members = append(nodes.cluster.Members, &local.Member{DialGRPC: e})
+		nodes.cluster.Members = append(nodes.cluster.Members, &local.Member{Member: localcluster.Member{DialGRPC: e}})
 	}
 	defer nodes.stop()
 	err = nodes.startAll(ctx, *count, slog.Default())

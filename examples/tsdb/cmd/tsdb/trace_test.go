@@ -26,7 +26,7 @@ func TestTraceFromFrontendToDisks(t *testing.T) {
 	defer db.Close()
 
 	const frontend, datanode = "tsdb-frontend 101: ", "tsdb-datanode 1: "
-	member := "metasrv " + leader.Name + ": "
+	member := "metasrv " + leader.ID + ": "
 	logged := func(root, method string) []string {
 		return []string{
 			frontend + root, frontend + "call " + method, frontend + method, member + method, member + "raft.propose", member + "raft.log_write",

@@ -20,7 +20,7 @@ func (c *Cluster) UseTLS() error {
 		commands = append(commands, []string{"create-client", platformCert, "--role", "operator"}, []string{"create-client", datanodesCert, "--role", "datanode", "--host", "127.0.0.1"})
 	}
 	for _, m := range c.Members {
-		commands = append(commands, []string{"create-member", m.ID, "--host", "127.0.0.1"})
+		commands = append(commands, []string{"create-member", m.Machine, "--host", "127.0.0.1"})
 	}
 	for _, d := range c.Datanodes {
 		id := fmt.Sprint(d.ID)
@@ -67,7 +67,7 @@ func (c *Cluster) ClientFlags(name string) []string {
 }
 
 func (c *Cluster) memberFlags(m *Member) []string {
-	f := c.tlsFilesFor(m.ID)
+	f := c.tlsFilesFor(m.Machine)
 	if f.IsZero() {
 		return nil
 	}

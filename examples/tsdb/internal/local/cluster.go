@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/internal/localcluster"
 	"github.com/metasrv/metasrv/internal/ports"
 	"github.com/metasrv/metasrv/internal/proc"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -62,7 +63,7 @@ const firstFrontendID = 101
 
 // New returns a cluster that stores its data in dir. It starts no processes.
 func New(dir string, bin Binaries, size ClusterSize) (*Cluster, error) {
-	addrs, err := ports.ReserveAddrs(3*size.Members + size.Datanodes + 2*size.Frontends)
+	addrs, err := ports.ReserveAddrs(size.Datanodes + 2*size.Frontends)
 	if err != nil {
 		return nil, err
 	}
@@ -72,10 +73,12 @@ func New(dir string, bin Binaries, size ClusterSize) (*Cluster, error) {
 	}
 	c := &Cluster{Dir: dir, Bin: bin}
 	for i := range size.Members {
-		id := fmt.Sprintf("m%d", i+1)
-		m := &Member{ID: id, Name: id, GRPC: take(), Raft: take(), HTTP: take()}
+		m, err := localcluster.NewMember(dir, fmt.Sprint("m", i+1))
+		if err != nil {
+			return nil, err
+		}
 		m.DialGRPC, m.DialRaft = m.GRPC, m.Raft
-		c.Members = append(c.Members, m)
+		c.Members = append(c.Members, &Member{Member: m, Machine: m.ID})
 	}
 	for i := range size.Datanodes {
 		d := &Datanode{ID: uint64(i + 1), Addr: take(), Dir: filepath.Join(dir, fmt.Sprintf("datanode-%d", i+1))}
@@ -120,29 +123,15 @@ func (c *Cluster) SetAdvertisedAddr(m *Member, addr string) {
 func (c *Cluster) joinedEndpoints() string { return strings.Join(c.Endpoints(), ",") }
 
 // StartMember starts the process of a member. args are added to its command line.
-func (c *Cluster) StartMember(m *Member, args ...string) (err error) {
+func (c *Cluster) StartMember(m *Member, args ...string) error {
 	var initialMembers []string
 	for _, f := range c.Members {
-		initialMembers = append(initialMembers, f.ID+"="+f.DialRaft)
+		initialMembers = append(initialMembers, f.Machine+"="+f.DialRaft)
 	}
-	clusterFlags := []string{"--initial-cluster", strings.Join(initialMembers, ","), "--initial-cluster-state", "new"}
-	if m.Name != m.ID {
-		clusterFlags = []string{"--initial-cluster-state", "existing"}
-	}
-	idFlag := "--member-id"
-	if m.ReleaseBinary != "" {
-		idFlag = "--node-id" // the flag name that every release accepts
-	}
-	m.Process, err = Start(c.Dir, "metasrv-"+m.Name, cmp.Or(m.ReleaseBinary, c.Bin.Metasrv), nil, slices.Concat([]string{
-		"server", idFlag, m.Name, "--data-dir", c.DataDir(m),
-		"--grpc-addr", m.GRPC, "--raft-addr", m.Raft, "--http-addr", m.HTTP,
-		"--advertise-grpc-addr", m.DialGRPC, "--advertise-raft-addr", m.DialRaft,
-	}, clusterFlags, c.memberFlags(m), c.Platform.memberFlags(), args)...)
-	return err
+	flags := slices.Concat(c.memberFlags(m), c.Platform.memberFlags(), args)
+	cmd := m.Command(cmp.Or(m.ReleaseBinary, c.Bin.Metasrv), initialMembers, flags...)
+	return m.Start(cmd, proc.Config{Name: "metasrv-" + m.ID, Pipe: true})
 }
-
-// DataDir returns the data folder of a member.
-func (c *Cluster) DataDir(m *Member) string { return filepath.Join(c.Dir, m.Name) }
 
 // StartDatanode starts the process of a datanode.
 func (c *Cluster) StartDatanode(d *Datanode) (err error) {
@@ -252,7 +241,10 @@ func (c *Cluster) CheckRunning() error {
 // Leader returns the metasrv leader, or nil if no leader is ready.
 func (c *Cluster) Leader(ctx context.Context) *Member {
 	for _, m := range c.Members {
-		if s, err := m.Status(ctx); err == nil && s.GetLeaderReady() {
+		asking, cancel := context.WithTimeout(ctx, time.Second)
+		leads := m.Leads(asking)
+		cancel()
+		if leads {
 			return m
 		}
 	}

@@ -10,31 +10,18 @@ import (
 	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/security"
+	"github.com/metasrv/metasrv/internal/localcluster"
 	"github.com/metasrv/metasrv/internal/proc"
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // Member describes one metasrv process of the local cluster.
 type Member struct {
-	// ID is the member id used at bootstrap, such as "m1". It never changes, even when the member
-	// is replaced.
-	ID string
-	// Name is the current member id. If it differs from ID, the member is a replacement that starts
-	// empty and waits to be added to the cluster.
-	Name string
-	// GRPC, Raft and HTTP are the addresses that the member listens on.
-	GRPC, Raft, HTTP string
-	// DialGRPC and DialRaft are the advertised addresses. They differ from GRPC and Raft if the
-	// member is behind a proxy.
-	DialGRPC, DialRaft string
-	// TLS holds the client certificate files for connecting to the member. It is zero if TLS is
-	// off.
-	TLS client.TLSFiles
+	localcluster.Member
+	// Machine is the member id at bootstrap, such as "m1". It stays when the member is replaced.
+	Machine string
 	// ReleaseBinary, if set, is the path of a released metasrv binary to run in place of the
 	// current build.
 	ReleaseBinary string
-	// Process is the running process, or nil.
-	Process *proc.Process
 }
 
 // Datanode describes one tsdb datanode process of the local cluster.
@@ -68,18 +55,6 @@ type Frontend struct {
 	// build.
 	ReleaseBinary string
 	Process       *proc.Process
-}
-
-// Status returns the member's status.
-func (m *Member) Status(ctx context.Context) (*metasrvpb.StatusResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	c, err := client.New(client.Config{Endpoints: []string{m.GRPC}, TLS: m.TLS})
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
-	return c.ClusterOf(m.GRPC).Status(ctx, &metasrvpb.StatusRequest{})
 }
 
 // Ready reports whether the member passes its readiness check.
