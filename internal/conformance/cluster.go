@@ -133,8 +133,9 @@ func (c *cluster) start() {
 }
 
 func (c *cluster) dial(addr string) *grpc.ClientConn {
+	redial := backoff.Config{BaseDelay: pollInterval, Multiplier: 1, MaxDelay: pollInterval}
 	conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy(),
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: pollInterval, Multiplier: 1, MaxDelay: pollInterval}, MinConnectTimeout: c.Timeout}))
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: redial, MinConnectTimeout: c.Timeout}))
 	c.must(err)
 	c.closeLater(conn)
 	return conn
@@ -172,7 +173,13 @@ func (c *cluster) storageOf(n *node) string {
 
 // startProcess starts the program for n. name is the name of its log.
 func (c *cluster) startProcess(n *node, name string) *proc.Process {
-	values := strings.NewReplacer("{id}", fmt.Sprint(n.id), "{addr}", n.addr, "{dir}", n.dir, "{metasrv}", c.memberConfig.AdvertiseGRPCAddr, "{store}", "s3://"+n.bucket)
+	values := strings.NewReplacer(
+		"{id}", fmt.Sprint(n.id),
+		"{addr}", n.addr,
+		"{dir}", n.dir,
+		"{metasrv}", c.memberConfig.AdvertiseGRPCAddr,
+		"{store}", "s3://"+n.bucket,
+	)
 	cmd := exec.Command(c.Command[0])
 	for _, arg := range c.Command[1:] {
 		cmd.Args = append(cmd.Args, values.Replace(arg))

@@ -73,7 +73,14 @@ type reportedReplica struct {
 }
 
 func (c *cluster) startRelay(deadAddr string) {
-	c.relay = &relay{member: c.dial(c.memberConfig.GRPCAddr), fail: c.fail, shared: c.Shared, deadAddr: deadAddr, links: map[uint64]*link{}, storages: map[string]string{}}
+	c.relay = &relay{
+		member:   c.dial(c.memberConfig.GRPCAddr),
+		fail:     c.fail,
+		shared:   c.Shared,
+		deadAddr: deadAddr,
+		links:    map[uint64]*link{},
+		storages: map[string]string{},
+	}
 	listener, err := net.Listen("tcp", c.memberConfig.AdvertiseGRPCAddr)
 	if err != nil {
 		c.must(err)
@@ -266,7 +273,8 @@ func (l *link) checkReport(node uint64, request *metasrvpb.HeartbeatRequest) err
 func (l *link) checkNoneMissing(node uint64) error {
 	for id, known := range l.replicas {
 		if !known.dropped && !known.missingSince.IsZero() && time.Since(known.missingSince) > missingTimeout {
-			return KeepData.broken("node %d has stopped reporting replica %d of region %s, without a valid DropRegion", node, id, metasrv.RegionID(known.GetRegionId()))
+			return KeepData.broken("node %d has stopped reporting replica %d of region %s, without a valid DropRegion",
+				node, id, metasrv.RegionID(known.GetRegionId()))
 		}
 	}
 	return nil
