@@ -25,9 +25,9 @@ import (
 	"github.com/metasrv/metasrv/certs/certstest"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/clienttest"
+	"github.com/metasrv/metasrv/internal/devtools/membertest"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/memnet"
-	"github.com/metasrv/metasrv/server"
 )
 
 var update = flag.Bool("update", false, "rewrite the tables in docs/reference.md")
@@ -112,22 +112,9 @@ func metricRows(t *testing.T) string {
 	cfg.TLS, cfg.Auth, cfg.Backups.To = ca.Member(cfg.NodeID), true, t.TempDir()
 	cfg.RegionLease, cfg.LoadWindow = time.Hour, 10*time.Second
 	cfg.Limits.RequestRate = 1 // the member refuses some requests, which the client retries
-	s, err := server.Start(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = s.Close() })
-	if err := s.WaitReady(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	s := membertest.Start(t, cfg)
 	admin := ca.Client("ann", "admin")
-	c, err := client.New(client.Config{
-		Endpoints: []string{s.GRPCAddr()}, TLS: admin, DialOptions: []grpc.DialOption{grpc.WithContextDialer(host.Dial)},
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = c.Close() })
+	c := membertest.Connect(t, s, client.Config{TLS: admin, DialOptions: []grpc.DialOption{grpc.WithContextDialer(host.Dial)}})
 	causeFaults(t, c)
 	startEmptyDatanode(t, c, 2)
 	startEmptyDatanode(t, c, 3)

@@ -22,10 +22,10 @@ import (
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/datanode/replicated"
 	"github.com/metasrv/metasrv/client/frontend"
+	"github.com/metasrv/metasrv/internal/devtools/membertest"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/memnet"
-	"github.com/metasrv/metasrv/server"
 )
 
 const (
@@ -82,14 +82,10 @@ func dialOptions(host *memnet.Host) []grpc.DialOption {
 }
 
 func startMember(t *testing.T, host *memnet.Host, dir string) {
-	cfg := server.Default()
+	cfg := membertest.Config(t, host, "127.0.0.1")
 	cfg.NodeID, cfg.DataDir, cfg.Logger = "m", filepath.Join(dir, "member"), slog.New(slog.NewTextHandler(t.Output(), nil))
 	cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = memberAddr, "127.0.0.1:11005", "127.0.0.1:11006"
-	cfg.Network, cfg.Listen = host, host.Listen
-	member, err := server.Start(cfg)
-	must(t, err)
-	t.Cleanup(func() { must(t, member.Close()) })
-	must(t, member.WaitReady(t.Context()))
+	membertest.Start(t, cfg)
 }
 
 // startDatanode runs a datanode until the test ends, and returns its first report.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/internal/devtools/membertest"
 	"github.com/metasrv/metasrv/internal/loadgen"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/server"
@@ -18,17 +19,8 @@ import (
 // startCluster starts a cluster of one member.
 func startCluster(tb testing.TB) (*server.Server, Cluster) {
 	tb.Helper()
-	cfg := server.Default()
-	cfg.NodeID, cfg.DataDir, cfg.Logger = "m1", tb.TempDir(), discardLogger
-	cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-	s, err := server.Start(cfg)
-	if err != nil {
-		tb.Fatal(err)
-	}
-	tb.Cleanup(func() { _ = s.Close() })
-	if err := s.WaitReady(tb.Context()); err != nil {
-		tb.Fatal(err)
-	}
+	cfg := membertest.SocketConfig(tb)
+	s := membertest.Start(tb, cfg)
 	return s, Cluster{
 		Client: client.Config{Endpoints: []string{s.GRPCAddr()}, Logger: discardLogger},
 		Members: func(context.Context) []Member {

@@ -6,41 +6,23 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/internal/devtools/membertest"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/server"
+	"github.com/metasrv/metasrv/raftfsm/memnet"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// startMember starts a cluster of one member, and returns a client.
-func startMember(t *testing.T) *client.Client {
-	t.Helper()
-	cfg := server.Default()
-	cfg.NodeID, cfg.DataDir = "m1", t.TempDir()
-	cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-	cfg.Logger = discardLogger
-	s, err := server.Start(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := s.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-	c, err := client.New(client.Config{Endpoints: []string{s.GRPCAddr()}, Logger: discardLogger})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { c.Close() })
-	return c
-}
-
 // A measurement overwrites and deletes keys under its prefix only if the options allow it.
 func TestKeysOfOthersAreKept(t *testing.T) {
-	c := startMember(t)
+	host := new(memnet.Net).Host("127.0.0.1")
+	member := membertest.Start(t, membertest.Config(t, host, "127.0.0.1"))
+	options := []grpc.DialOption{grpc.WithContextDialer(host.Dial), grpc.WithTransportCredentials(insecure.NewCredentials())}
+	c := membertest.Connect(t, member, client.Config{Logger: discardLogger, DialOptions: options})
 	k := &KeySpace{Prefix: "metactl-bench/", Keys: 1, ValueSize: 1}
 	if err := k.checkOverwrite(t.Context(), c, &Options{}); err != nil {
 		t.Errorf("without keys: %v", err)

@@ -24,10 +24,10 @@ import (
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/frontend"
+	"github.com/metasrv/metasrv/internal/devtools/membertest"
 	"github.com/metasrv/metasrv/internal/devtools/testwait"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/memnet"
-	"github.com/metasrv/metasrv/server"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -114,16 +114,11 @@ func simulateNewCluster(t *testing.T, k kind, test func(t *testing.T, c *cluster
 	t.Helper()
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, cfg := &cluster{t: t}, server.Default()
+		c := &cluster{t: t}
 		c.run = k(c)
-		cfg.NodeID, cfg.DataDir, cfg.Insecure, cfg.Logger = "m", t.TempDir(), true, c.logger()
-		cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = memberHost+":1", memberHost+":2", memberHost+":3"
-		host := c.net.Host(memberHost)
-		cfg.Network, cfg.Listen = host, host.Listen
-		member, err := server.Start(cfg)
-		c.must(err)
-		defer member.Close()
-		c.must(member.WaitReady(t.Context()))
+		cfg := membertest.Config(t, c.net.Host(memberHost), memberHost)
+		cfg.Logger = c.logger()
+		membertest.Start(t, cfg)
 		for id := range metasrv.NodeID(3) {
 			n := &node{id: id + 1, ip: fmt.Sprint("10.0.0.", id+1), dir: t.TempDir()}
 			c.nodes = append(c.nodes, n)
@@ -137,6 +132,7 @@ func simulateNewCluster(t *testing.T, k kind, test func(t *testing.T, c *cluster
 			}
 		}()
 		own := c.clientConfig(c.net.Host(frontendHost))
+		var err error
 		c.Client, err = newClient(own, own.DialOptions, true)
 		c.must(err)
 		defer c.Close()

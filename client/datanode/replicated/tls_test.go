@@ -21,10 +21,10 @@ import (
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/nodetls"
 	"github.com/metasrv/metasrv/client/frontend"
+	"github.com/metasrv/metasrv/internal/devtools/membertest"
 	"github.com/metasrv/metasrv/internal/devtools/suite"
 	"github.com/metasrv/metasrv/internal/ports"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
-	"github.com/metasrv/metasrv/server"
 )
 
 func tlsFlags(files certs.Files, more ...string) []string {
@@ -156,18 +156,13 @@ func TestTLSSwitchOfARunningCluster(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	addrs, err := ports.ReserveAddrs(5)
+	addrs, err := ports.ReserveAddrs(2)
 	must(err)
-	ca, cfg := certstest.New(t), server.Default()
-	cfg.NodeID, cfg.DataDir, cfg.Logger = "m", t.TempDir(), slog.New(slog.DiscardHandler)
-	cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = addrs[2], addrs[3], addrs[4]
-	cfg.TLS, cfg.AllowPlaintext, cfg.HeartbeatInterval = ca.Member("m"), true, 200*time.Millisecond
-	member, err := server.Start(cfg)
-	must(err)
-	t.Cleanup(func() { member.Close() })
-	must(member.WaitReady(t.Context()))
+	ca, cfg := certstest.New(t), membertest.SocketConfig(t)
+	cfg.TLS, cfg.AllowPlaintext, cfg.HeartbeatInterval = ca.Member(cfg.NodeID), true, 200*time.Millisecond
+	member := membertest.Start(t, cfg)
 
-	common, dirs := []string{"-metasrv", cfg.GRPCAddr}, []string{t.TempDir(), t.TempDir()}
+	common, dirs := []string{"-metasrv", member.GRPCAddr()}, []string{t.TempDir(), t.TempDir()}
 	start := func(node int, flags []string) (stop func()) {
 		return runUntilStopped(t, configFromFlags(t, common, flags, []string{"-id", fmt.Sprint(node + 1), "-addr", addrs[node], "-dir", dirs[node]}))
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/shared"
 	"github.com/metasrv/metasrv/client/frontend"
+	"github.com/metasrv/metasrv/internal/devtools/membertest"
 	"github.com/metasrv/metasrv/internal/devtools/storetest"
 	"github.com/metasrv/metasrv/internal/devtools/suite"
 	"github.com/metasrv/metasrv/internal/devtools/testwait"
@@ -46,8 +47,7 @@ func runCluster(t *testing.T, cfg shared.Config, test func(t *testing.T, c *clus
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{t: t, engine: &engine{}, cfg: cfg}
-		c.startMember(c.memberConfig())
-		t.Cleanup(func() { _ = c.member.Close() })
+		c.member = membertest.Start(t, c.memberConfig())
 		for id := range metasrv.NodeID(3) {
 			c.start(id + 1)
 		}
@@ -64,18 +64,9 @@ func runCluster(t *testing.T, cfg shared.Config, test func(t *testing.T, c *clus
 
 // memberConfig returns the settings of a member with an empty folder.
 func (c *cluster) memberConfig() server.Config {
-	own, host := server.Default(), c.network.Host(memberHost)
-	own.NodeID, own.DataDir, own.Insecure, own.Logger = "m", c.t.TempDir(), true, testLogger(c.t)
-	own.GRPCAddr, own.RaftAddr, own.HTTPAddr = memberHost+":1", memberHost+":2", memberHost+":3"
-	own.Network, own.Listen = host, host.Listen
+	own := membertest.Config(c.t, c.network.Host(memberHost), memberHost)
+	own.Logger = testLogger(c.t)
 	return own
-}
-
-func (c *cluster) startMember(cfg server.Config) {
-	var err error
-	c.member, err = server.Start(cfg)
-	must(c.t, err)
-	must(c.t, c.member.WaitReady(c.t.Context()))
 }
 
 func (c *cluster) start(id metasrv.NodeID) {
@@ -244,7 +235,7 @@ func TestShardsReturnAfterARebuildButNotAfterADrop(t *testing.T) {
 		rebuilt := c.memberConfig()
 		_, err = server.Rebuild(&rebuilt, r.Cluster)
 		must(t, err)
-		c.startMember(rebuilt)
+		c.member = membertest.Start(t, rebuilt)
 		c.await("the table exists", exists)
 	})
 }

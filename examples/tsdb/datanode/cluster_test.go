@@ -19,6 +19,7 @@ import (
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/examples/tsdb/datanode"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
+	"github.com/metasrv/metasrv/internal/devtools/membertest"
 	"github.com/metasrv/metasrv/internal/devtools/testwait"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/server"
@@ -33,19 +34,13 @@ type testCluster struct {
 // startMember starts the only member of a new cluster, and stops it at the end of the test.
 func startMember(t *testing.T, addr string, prepare ...func(*server.Config)) (member *server.Server, stop func()) {
 	t.Helper()
-	cfg := server.Default()
-	cfg.NodeID, cfg.DataDir = "m1", t.TempDir()
+	cfg := membertest.Config(t, network(t), "127.0.0.1")
 	cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = addr, freeAddr(), freeAddr()
-	cfg.Network, cfg.Listen = network(t), network(t).Listen
 	cfg.HeartbeatInterval, cfg.RegionLease = 100*time.Millisecond, 2*time.Second
-	cfg.Logger = slog.New(slog.DiscardHandler)
 	for _, f := range prepare {
 		f(&cfg)
 	}
-	member, err := server.Start(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	member = membertest.Open(t, cfg)
 	stop = sync.OnceFunc(func() {
 		if err := member.Close(); err != nil {
 			t.Error(err)

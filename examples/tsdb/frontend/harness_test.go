@@ -26,6 +26,7 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/datanode"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/security"
+	"github.com/metasrv/metasrv/internal/devtools/membertest"
 	"github.com/metasrv/metasrv/internal/links"
 	"github.com/metasrv/metasrv/internal/ports"
 )
@@ -139,9 +140,8 @@ const shortTimeout = 10 * time.Second
 
 func (s *system) startMetasrv() {
 	s.t.Helper()
-	cfg := server.Default()
-	cfg.NodeID, cfg.DataDir, cfg.Logger = "m1", s.t.TempDir(), logger()
-	cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+	cfg := membertest.SocketConfig(s.t)
+	cfg.Logger = logger()
 	if !s.defaultTimes {
 		cfg.HeartbeatInterval, cfg.RegionLease = cmp.Or(s.heartbeatInterval, 100*time.Millisecond), shortTimeout
 		cfg.SuspectAfter, cfg.DownAfter = shortTimeout, 2*shortTimeout
@@ -151,34 +151,12 @@ func (s *system) startMetasrv() {
 		cfg.TLS, admin = s.ca.Member("m1"), s.ca.Client("alice", "admin")
 		cfg.AllowPlaintext, cfg.Auth = s.allowPlaintext, !s.allowPlaintext
 	}
-	m, err := server.Start(cfg)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	s.metasrv = m
-	s.t.Cleanup(func() {
-		if err := m.Close(); err != nil {
-			s.t.Error(err)
-		}
-	})
-	ctx, cancel := context.WithTimeout(s.t.Context(), waitLimit)
-	defer cancel()
-	if err := m.WaitReady(ctx); err != nil {
-		s.t.Fatal(err)
-	}
-	s.client, err = client.New(client.Config{Endpoints: []string{m.GRPCAddr()}, TLS: admin, CallTimeout: waitLimit})
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	s.t.Cleanup(func() {
-		if err := s.client.Close(); err != nil {
-			s.t.Error(err)
-		}
-	})
+	s.metasrv = membertest.Start(s.t, cfg)
+	s.client = membertest.Connect(s.t, s.metasrv, client.Config{TLS: admin, CallTimeout: waitLimit})
 	// On a slow machine, a move by the balancer would lock a region that a test wants to change.
 	off := &metasrvpb.PolicySetting{Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE, Mode: metasrvpb.PolicyMode_POLICY_MODE_OFF}
 	request := &metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Policy{Policy: off}}
-	if _, err := s.client.Scheduler().ConfigureScheduler(ctx, request); err != nil {
+	if _, err := s.client.Scheduler().ConfigureScheduler(s.t.Context(), request); err != nil {
 		s.t.Fatal(err)
 	}
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/certs/certstest"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/internal/devtools/membertest"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -56,31 +57,14 @@ func (f *fakeDatanodes) remove(_ context.Context, id uint64, _ string) error {
 // and roles. It also returns the client of an admin.
 func startMetasrv(t *testing.T, platform string, ca *certstest.CA, changes ...func(*server.Config, *client.Config)) (*server.Server, *client.Client) {
 	t.Helper()
-	cfg, admin := server.Default(), client.Config{TLS: ca.Client("admin", "admin")}
+	cfg, admin := membertest.SocketConfig(t), client.Config{TLS: ca.Client("admin", "admin")}
 	cfg.TLS, cfg.Auth = ca.Member("m1"), true
-	cfg.NodeID, cfg.DataDir, cfg.Logger = "m1", t.TempDir(), slog.New(slog.DiscardHandler)
-	cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
 	cfg.PlatformURL, cfg.PlatformSecretFile = platform, writeSecret(t)
 	for _, change := range changes {
 		change(&cfg, &admin)
 	}
-	m, err := server.Start(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = m.Close() })
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	if err := m.WaitReady(ctx); err != nil {
-		t.Fatal(err)
-	}
-	admin.Endpoints = []string{m.GRPCAddr()}
-	c, err := client.New(admin)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = c.Close() })
-	return m, c
+	m := membertest.Start(t, cfg)
+	return m, membertest.Connect(t, m, admin)
 }
 
 // receiverOf returns the receiver of a platform with some datanodes. It has no scheduler yet.

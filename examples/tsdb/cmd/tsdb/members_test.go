@@ -8,6 +8,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
+	"github.com/metasrv/metasrv/internal/devtools/membertest"
 	"github.com/metasrv/metasrv/internal/devtools/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/server"
@@ -16,7 +17,7 @@ import (
 // addMember starts a member and makes it a voter.
 func addMember(t *testing.T, cl *client.Client, cfg server.Config) *server.Server {
 	t.Helper()
-	m := startMember(t, cfg)
+	m := membertest.Open(t, cfg)
 	if _, err := cl.Maintenance().AddMember(t.Context(), &metasrvpb.AddMemberRequest{Id: cfg.NodeID, RaftAddr: cfg.RaftAddr}); err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +47,7 @@ func TestMembersAreReplaced(t *testing.T) {
 		configs, endpoints = append(configs, cfg), append(endpoints, cfg.GRPCAddr)
 	}
 	cl := connect(t, endpoints...)
-	members := []*server.Server{startMember(t, configs[0]), addMember(t, cl, configs[1]), addMember(t, cl, configs[2])}
+	members := []*server.Server{membertest.Open(t, configs[0]), addMember(t, cl, configs[1]), addMember(t, cl, configs[2])}
 	eventually(t, "all members have published their addresses", func() bool {
 		resp, err := cl.Cluster().ListMembers(t.Context(), &metasrvpb.ListMembersRequest{})
 		published := 0
@@ -112,7 +113,7 @@ func TestMembersAreReplaced(t *testing.T) {
 
 	closeMember(3)
 	for _, cfg := range configs[1:] {
-		startMember(t, cfg)
+		membertest.Open(t, cfg)
 	}
 	eventually(t, "the datanode is live again", func() bool { return isLive(t, cl, 1, addrs[0]) })
 	check("after the restart", "CREATE TABLE c (k INT PRIMARY KEY)")

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/metasrv/metasrv/examples/tsdb/frontend"
+	"github.com/metasrv/metasrv/internal/devtools/membertest"
 	"github.com/metasrv/metasrv/internal/devtools/suite"
 	"github.com/metasrv/metasrv/internal/proc"
 )
@@ -19,7 +20,7 @@ import (
 func TestNodeIDIsTaken(t *testing.T) {
 	suite.E2E(t)
 	t.Parallel()
-	m := startMember(t, memberConfig(t, "m1"))
+	m := membertest.Open(t, memberConfig(t, "m1"))
 	cl := connect(t, m.GRPCAddr())
 	folder, clone := t.TempDir(), t.TempDir()
 	startFrontend := func(name, addr string) *proc.Process {

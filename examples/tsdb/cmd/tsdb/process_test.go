@@ -1,7 +1,6 @@
 package main
 
 import (
-	"log/slog"
 	"os"
 	"strings"
 	"testing"
@@ -16,6 +15,7 @@ import (
 	"github.com/metasrv/metasrv/server"
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
+	"github.com/metasrv/metasrv/internal/devtools/membertest"
 )
 
 // waitLimit is the timeout for every condition that a test waits for.
@@ -26,8 +26,8 @@ const waitLimit = 60 * time.Second
 func memberConfig(t *testing.T, id string) server.Config {
 	t.Helper()
 	addrs := freeAddrs(t, 3)
-	cfg := server.Default()
-	cfg.NodeID, cfg.DataDir, cfg.Logger = id, t.TempDir(), slog.New(slog.DiscardHandler)
+	cfg := membertest.SocketConfig(t)
+	cfg.NodeID = id
 	cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = addrs[0], addrs[1], addrs[2]
 	// A stall of a busy machine must not let a lease or a registration expire.
 	cfg.HeartbeatInterval, cfg.RegionLease = 4*time.Second, 12*time.Second
@@ -45,17 +45,6 @@ func freeAddrs(t *testing.T, n int) []string {
 		t.Fatal(err)
 	}
 	return addrs
-}
-
-// startMember starts a member in the test process. The test may close it earlier.
-func startMember(t *testing.T, cfg server.Config) *server.Server {
-	t.Helper()
-	m, err := server.Start(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = m.Close() })
-	return m
 }
 
 func connect(t *testing.T, endpoints ...string) *client.Client {

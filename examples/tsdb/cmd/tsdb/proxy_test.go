@@ -8,6 +8,7 @@ import (
 	"github.com/metasrv/metasrv/internal/ports"
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
+	"github.com/metasrv/metasrv/internal/devtools/membertest"
 )
 
 // TestProcessesTakeNoProxy checks that datanodes and frontends don't use the proxy of the
@@ -23,7 +24,7 @@ func TestProcessesTakeNoProxy(t *testing.T) {
 	}
 	// Go never uses a proxy for loopback addresses and for "localhost". It does for "Localhost".
 	named := func(addr string) string { return strings.Replace(addr, "127.0.0.1", "Localhost", 1) }
-	m := startMember(t, memberConfig(t, "m1"))
+	m := membertest.Open(t, memberConfig(t, "m1"))
 	cl := connect(t, m.GRPCAddr())
 	addrs := freeAddrs(t, 4)
 	for i, addr := range addrs[:2] {

@@ -17,6 +17,7 @@ import (
 	"github.com/metasrv/metasrv/server"
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
+	"github.com/metasrv/metasrv/internal/devtools/membertest"
 )
 
 // database is one member of metasrv, with datanodes and a frontend as processes.
@@ -36,7 +37,7 @@ type database struct {
 func startDatabase(t *testing.T) *database {
 	t.Helper()
 	d := &database{T: t, cfg: memberConfig(t, "m1"), dir: t.TempDir(), addrs: freeAddrs(t, 6), rows: map[string]int{}}
-	d.member, d.client = startMember(t, d.cfg), connect(t, d.cfg.GRPCAddr)
+	d.member, d.client = membertest.Open(t, d.cfg), connect(t, d.cfg.GRPCAddr)
 	startTSDB(t, "frontend", "frontend", "--metasrv", d.cfg.GRPCAddr, "--mysql-listen", d.addrs[0], "--http-listen", d.addrs[5])
 	eventually(t, "the frontend is live", func() bool { return isLive(t, d.client, 101, d.addrs[0]) })
 	var err error
@@ -114,7 +115,7 @@ func (d *database) replaceMember(create func(*server.Config) error) {
 	if err := errors.Join(d.member.Close(), create(&d.cfg)); err != nil {
 		d.Fatal(err)
 	}
-	d.member, d.client = startMember(d.T, d.cfg), connect(d.T, d.cfg.GRPCAddr)
+	d.member, d.client = membertest.Open(d.T, d.cfg), connect(d.T, d.cfg.GRPCAddr)
 }
 
 // writeAll writes to all tables during the quarantine, and again after the quarantine.

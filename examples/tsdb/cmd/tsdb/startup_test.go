@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/metasrv/metasrv/internal/devtools/membertest"
 	"github.com/metasrv/metasrv/internal/devtools/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -35,7 +36,7 @@ func TestNodesWithAutomaticIDsStartBeforeMetasrv(t *testing.T) {
 	for _, addr := range probes {
 		awaitProbe(t, addr, http.StatusServiceUnavailable, "waits for an id")
 	}
-	cl := connect(t, startMember(t, member).GRPCAddr())
+	cl := connect(t, membertest.Open(t, member).GRPCAddr())
 	for _, addr := range probes {
 		awaitProbe(t, addr, http.StatusOK, "caught up")
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"log/slog"
 	"net"
 	"slices"
 	"strings"
@@ -30,6 +29,7 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	"github.com/metasrv/metasrv/examples/tsdb/routing"
+	"github.com/metasrv/metasrv/internal/devtools/membertest"
 	"github.com/metasrv/metasrv/internal/ports"
 )
 
@@ -171,19 +171,9 @@ type fixture struct {
 // begin starts a member, fake datanodes and a Cluster.
 func begin(t *testing.T, nodes int) *fixture {
 	t.Helper()
-	cfg := server.Default()
-	cfg.NodeID, cfg.DataDir, cfg.Logger = "m1", t.TempDir(), slog.New(slog.DiscardHandler)
-	cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = freeAddr(t), "127.0.0.1:0", "127.0.0.1:0"
-	m, err := server.Start(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = m.Close() }) // a test may have closed it already
-	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
-	defer cancel()
-	if err := m.WaitReady(ctx); err != nil {
-		t.Fatal(err)
-	}
+	cfg := membertest.SocketConfig(t)
+	cfg.GRPCAddr = freeAddr(t)
+	m := membertest.Start(t, cfg)
 	b := &fixture{client: connect(t, m, waitLimit), member: m}
 	b.Cluster = b.another(t, cluster.Config{
 		Timeout: waitLimit, AnswerTimeout: waitLimit, SchemaAge: time.Nanosecond,
