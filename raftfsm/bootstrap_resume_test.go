@@ -14,7 +14,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/raftfsm/internal/disktest"
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 )
 
@@ -56,11 +55,7 @@ func TestInterruptedBootstrapIsFinished(t *testing.T) {
 }
 
 func interruptedBootstrap(t *testing.T, initialMembers int, store logstore.Kind, fault error, write int32) {
-	c := &cluster{t: t, dir: disktest.MemoryDir(t), nodes: make([]*Node, initialMembers), initialMembers: initialMembers, timing: DefaultTiming()}
-	for i := range initialMembers {
-		id := string(rune('a' + i))
-		c.servers = append(c.servers, Server{ID: id, RaftAddr: id + ":3003"})
-	}
+	c := prepareCluster(t, initialMembers)
 	var first []*Node
 	for i := range initialMembers {
 		cfg := c.config(i)
@@ -89,11 +84,6 @@ func interruptedBootstrap(t *testing.T, initialMembers int, store logstore.Kind,
 	for i := range initialMembers {
 		c.start(i)
 	}
-	defer func() {
-		for i := range c.nodes {
-			c.stop(i)
-		}
-	}()
 	_, leader := c.leader()
 	mustPut(t, leader, "x")
 	for _, n := range c.nodes {

@@ -41,6 +41,15 @@ type cluster struct {
 
 // newCluster starts members a, b, c, ….
 func newCluster(t *testing.T, size int, options ...func(*cluster)) *cluster {
+	c := prepareCluster(t, size, options...)
+	for i := range size {
+		c.start(i)
+	}
+	return c
+}
+
+// prepareCluster is like newCluster, but starts no member.
+func prepareCluster(t *testing.T, size int, options ...func(*cluster)) *cluster {
 	c := &cluster{t: t, dir: disktest.MemoryDir(t), nodes: make([]*Node, size), initialMembers: size, timing: DefaultTiming()}
 	for i := range size {
 		id := string(rune('a' + i))
@@ -48,9 +57,6 @@ func newCluster(t *testing.T, size int, options ...func(*cluster)) *cluster {
 	}
 	for _, option := range options {
 		option(c)
-	}
-	for i := range size {
-		c.start(i)
 	}
 	t.Cleanup(func() {
 		for i := range c.nodes {

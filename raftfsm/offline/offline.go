@@ -10,7 +10,8 @@
 // permanently. Both operations therefore refuse to run while the old cluster has a quorum.
 //
 // The commands are "metasrv restore", "rebuild", "recover" and "set-addresses". This package
-// decides what happens, and raftfsm.StoppedMember reads and writes the files.
+// decides what happens, and raftfsm.StoppedMember reads and writes the files. The tests of
+// both are in raftfsm/offline*_test.go.
 package offline
 
 import (

@@ -1,8 +1,7 @@
-package offline
+package raftfsm_test
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -13,23 +12,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/metasrv/metasrv/kv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 	"github.com/metasrv/metasrv/raftfsm/machine"
-	"github.com/metasrv/metasrv/raftfsm/memnet"
 	"github.com/metasrv/metasrv/raftfsm/snapshot"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
-
-// stopped returns a stopped member that is alone on its network.
-func stopped(id, dir string) Member {
-	return Member{
-		ID: id, RaftAddr: id + ":3003", DataDir: dir, Appliers: []state.Applier{kv.NewApplier()},
-		Network: new(memnet.Net).Host(id),
-	}
-}
 
 // Rule 14: a restored cluster has all data of the snapshot, and begins another incarnation. Its
 // numbers are far beyond all numbers that the lost state can have assigned. It is in quarantine
@@ -44,10 +33,10 @@ func TestRestoreBeginsAnotherIncarnation(t *testing.T) {
 
 func testRestore(t *testing.T, kind logstore.Kind) {
 	c := newCluster(t, 1, kind)
-	_, old := c.leader()
+	_, old := c.Leader()
 	ctx := within(t, time.Minute)
 	for i := range 100 {
-		c.put(key(i))
+		c.Put(key(i))
 	}
 	session, err := old.Propose(ctx, state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_OPEN_SESSION, Payload: &storagepb.OpenSession{}})
 	if err != nil {
@@ -82,12 +71,12 @@ func testRestore(t *testing.T, kind logstore.Kind) {
 		t.Errorf("restored over a folder: %v", err)
 	}
 
-	r := prepareCluster(t, filepath.Dir(dir), kind, "r1")
-	if err := os.Rename(dir, r.folder(0)); err != nil {
+	r := raftfsm.NewFixture(t, filepath.Dir(dir), kind, "r1")
+	if err := os.Rename(dir, r.Folder(0)); err != nil {
 		t.Fatal(err)
 	}
-	n := r.start(0)
-	r.leader()
+	n := r.Start(0)
+	r.Leader()
 	view, err := n.Barrier(ctx)
 	if err != nil {
 		t.Fatal(err)
@@ -116,11 +105,11 @@ func testRestore(t *testing.T, kind logstore.Kind) {
 		t.Errorf("session %d after %d, %v", next.Session, opened.Session, err)
 	}
 
-	at := r.join("a") // the id was used in the old incarnation, and is free in the new one
-	if _, err := n.AddMember(ctx, r.servers[at], raftfsm.MemberChangeOptions{}); err != nil {
+	at := r.Join("a") // the id was used in the old incarnation, and is free in the new one
+	if _, err := n.AddMember(ctx, r.Servers()[at], raftfsm.MemberChangeOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the member that joins has it all", func() bool { return get(r.nodes[at].View(), key(99)) == "v" })
+	eventually(t, "the member that joins has it all", func() bool { return get(r.Node(at).View(), key(99)) == "v" })
 	end := &storagepb.EndQuarantine{ClusterId: now.GetClusterId(), Incarnation: now.GetIncarnation()}
 	if _, err := n.Propose(ctx, state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_END_QUARANTINE, Payload: end}); err != nil {
 		t.Fatal(err)
@@ -128,14 +117,14 @@ func testRestore(t *testing.T, kind logstore.Kind) {
 	if machine.QuarantineRecord(n.View()) != nil {
 		t.Error("it is in quarantine after it was confirmed")
 	}
-	c.stop(0)
+	c.Stop(0)
 }
 
 // A data folder may be a separate volume. Such a folder can't be replaced by another one.
 func TestRestoreIntoAVolume(t *testing.T) {
 	c := newCluster(t, 1, logstore.Bolt)
-	_, old := c.leader()
-	c.put("k")
+	_, old := c.Leader()
+	c.Put("k")
 	var file bytes.Buffer
 	if err := old.Snapshot().Write(&file); err != nil {
 		t.Fatal(err)
@@ -153,7 +142,7 @@ func TestRestoreIntoAVolume(t *testing.T) {
 				t.Fatal(err)
 			}
 			abandon(t, filepath.Join(dir, "restoring"))
-			cfg := c.config(0)
+			cfg := c.Config(0)
 			cfg.DataDir = dir
 			if n, err := raftfsm.Open(cfg); err == nil {
 				t.Errorf("a member opened it: %v", n.Close(t.Context()))
@@ -177,8 +166,8 @@ func TestRestoreIntoAVolume(t *testing.T) {
 func TestSecondRestoreIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, logstore.Bolt)
-		_, old := c.leader()
-		c.put("k")
+		_, old := c.Leader()
+		c.Put("k")
 		var file bytes.Buffer
 		if err := old.Snapshot().Write(&file); err != nil {
 			t.Fatal(err)
@@ -253,16 +242,16 @@ func abandon(t *testing.T, making string) {
 func TestHalfRecoveredFolderIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, logstore.Bolt)
-		c.leader()
-		c.stop(0)
-		o := stopped(c.servers[0].ID, c.folder(0))
-		o.Network = c.net.Host(o.RaftAddr)
+		c.Leader()
+		c.Stop(0)
+		o := stopped(c.Servers()[0].ID, c.Folder(0))
+		o.Network = c.Host(o.RaftAddr)
 		interrupted := filepath.Join(o.DataDir, "recovering")
 		if err := errors.Join(os.Mkdir(interrupted, 0o700), os.Remove(filepath.Join(o.DataDir, "state.db"))); err != nil {
 			t.Fatal(err)
 		}
 		const want = "a recovery was interrupted"
-		if n, err := raftfsm.Open(c.config(0)); err == nil {
+		if n, err := raftfsm.Open(c.Config(0)); err == nil {
 			t.Errorf("a member opened it: %v", n.Close(t.Context()))
 		} else if !strings.Contains(err.Error(), want) {
 			t.Errorf("a member says %v", err)
@@ -275,33 +264,33 @@ func TestHalfRecoveredFolderIsRefused(t *testing.T) {
 
 func testRecovery(t *testing.T, kind logstore.Kind) {
 	c := newCluster(t, 3, kind)
-	at, _ := c.leader()
+	at, _ := c.Leader()
 	ctx := within(t, time.Minute)
 	for i := range 50 {
-		c.put(key(i))
+		c.Put(key(i))
 	}
 	survivor := (at + 1) % 3
-	eventually(t, "the survivor has it all", func() bool { return get(c.nodes[survivor].View(), key(49)) == "v" })
-	revision := c.nodes[survivor].View().Revision()
+	eventually(t, "the survivor has it all", func() bool { return get(c.Node(survivor).View(), key(49)) == "v" })
+	revision := c.Node(survivor).View().Revision()
 	for i := range 3 {
 		if i == survivor { // as after kill -9: the checkpoint lacks a part of the log
 			copyOf := filepath.Join(t.TempDir(), "copy")
-			if err := os.CopyFS(copyOf, os.DirFS(c.folder(i))); err != nil {
+			if err := os.CopyFS(copyOf, os.DirFS(c.Folder(i))); err != nil {
 				t.Fatal(err)
 			}
-			c.stop(i)
-			if err := os.RemoveAll(c.folder(i)); err != nil {
+			c.Stop(i)
+			if err := os.RemoveAll(c.Folder(i)); err != nil {
 				t.Fatal(err)
 			}
-			if err := os.Rename(copyOf, c.folder(i)); err != nil {
+			if err := os.Rename(copyOf, c.Folder(i)); err != nil {
 				t.Fatal(err)
 			}
 			continue
 		}
-		c.stop(i)
+		c.Stop(i)
 	}
-	o := stopped(c.servers[survivor].ID, c.folder(survivor))
-	o.Network = c.net.Host(o.RaftAddr)
+	o := stopped(c.Servers()[survivor].ID, c.Folder(survivor))
+	o.Network = c.Host(o.RaftAddr)
 	refused := errors.New("refused")
 	if _, _, err := o.Recover("test", func(raftfsm.StateSummary) error { return refused }); !errors.Is(err, refused) {
 		t.Errorf("recovered without a confirmation: %v", err)
@@ -320,7 +309,7 @@ func testRecovery(t *testing.T, kind logstore.Kind) {
 	if _, err := os.Stat(filepath.Join(kept, file)); err != nil {
 		t.Errorf("the files of before: %v", err)
 	}
-	n := c.start(survivor)
+	n := c.Start(survivor)
 	eventually(t, "it leads alone", func() bool { _, leads := n.Leadership(); return leads })
 	view, err := n.Barrier(ctx)
 	if err != nil || get(view, key(0)) != "v" || get(view, key(49)) != "v" || machine.QuarantineRecord(view) == nil {
@@ -334,20 +323,15 @@ func testRecovery(t *testing.T, kind logstore.Kind) {
 		if i == survivor {
 			continue
 		}
-		back, err := raftfsm.Open(c.config(i))
-		if err != nil {
-			t.Fatal(err)
-		}
-		c.nodes[i] = back
+		c.Start(i)
 	}
 	for i := range 3 {
 		if i != survivor {
-			eventually(t, "a member of the old incarnation ends", func() bool { return c.nodes[i].Err() != nil })
-			if !strings.Contains(c.nodes[i].Err().Error(), "restored or recovered") {
-				t.Errorf("it ended with %v", c.nodes[i].Err())
+			eventually(t, "a member of the old incarnation ends", func() bool { return c.Node(i).Err() != nil })
+			if !strings.Contains(c.Node(i).Err().Error(), "restored or recovered") {
+				t.Errorf("it ended with %v", c.Node(i).Err())
 			}
-			_ = c.nodes[i].Close(context.Background())
-			c.nodes[i] = nil
+			c.Discard(i)
 		}
 	}
 	if err := n.Err(); err != nil {
@@ -357,11 +341,12 @@ func testRecovery(t *testing.T, kind logstore.Kind) {
 	if missing := n.Status().MissingVoters; missing != 2 {
 		t.Errorf("%d voters are missing, want 2", missing)
 	}
-	if _, err := n.AddMember(ctx, c.servers[c.join("d")], raftfsm.MemberChangeOptions{Promote: true}); err != nil {
+	added := c.Join("d")
+	if _, err := n.AddMember(ctx, c.Servers()[added], raftfsm.MemberChangeOptions{Promote: true}); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "one voter is missing", func() bool { return n.Status().MissingVoters == 1 })
-	if _, err := n.RemoveMember(ctx, c.servers[at].ID, raftfsm.RemoveMemberOptions{}, raftfsm.MemberChangeOptions{}); err != nil || n.Status().MissingVoters != 0 {
+	if _, err := n.RemoveMember(ctx, c.Servers()[at].ID, raftfsm.RemoveMemberOptions{}, raftfsm.MemberChangeOptions{}); err != nil || n.Status().MissingVoters != 0 {
 		t.Errorf("%d voters are missing after the error %v", n.Status().MissingVoters, err)
 	}
 }
@@ -371,17 +356,17 @@ func testRecovery(t *testing.T, kind logstore.Kind) {
 func TestLivingMajorityIsNotGivenUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, logstore.Bolt)
-		c.put(key(0))
-		at, leader := c.leader()
+		c.Put(key(0))
+		at, leader := c.Leader()
 		var file bytes.Buffer
 		if err := leader.Snapshot().Write(&file); err != nil {
 			t.Fatal(err)
 		}
 		down, other := (at+1)%3, (at+2)%3
-		eventually(t, "the member knows its cluster", func() bool { return get(c.nodes[down].View(), key(0)) == "v" })
-		c.stop(down)
-		o := stopped(c.servers[down].ID, c.folder(down))
-		o.RaftAddr, o.Network = c.servers[down].RaftAddr, c.net.Host(c.servers[down].RaftAddr)
+		eventually(t, "the member knows its cluster", func() bool { return get(c.Node(down).View(), key(0)) == "v" })
+		c.Stop(down)
+		o := stopped(c.Servers()[down].ID, c.Folder(down))
+		o.RaftAddr, o.Network = c.Servers()[down].RaftAddr, c.Host(c.Servers()[down].RaftAddr)
 		recovery := func() error {
 			_, _, err := o.Recover("test", func(raftfsm.StateSummary) error { return errors.New("asked") })
 			return err
@@ -400,24 +385,24 @@ func TestLivingMajorityIsNotGivenUp(t *testing.T) {
 		}
 		refused("recovery beside a majority", recovery(), "is not lost")
 		refused("restore at the address of a member, beside a majority", restore(o.ID, o.RaftAddr), "is not lost")
-		refused("restore under the id and at the address of a member that runs", restore(c.servers[at].ID, c.servers[at].RaftAddr), "is not lost")
+		refused("restore under the id and at the address of a member that runs", restore(c.Servers()[at].ID, c.Servers()[at].RaftAddr), "is not lost")
 		if err := restore(o.ID, "elsewhere:3003"); err != nil {
 			t.Errorf("restore at an address that no member knows: %v", err)
 		}
-		c.stop(other)
+		c.Stop(other)
 		refused("recovery where this member makes up the majority", recovery(), "Start member "+o.ID)
 		if err := restore(o.ID, o.RaftAddr); err != nil {
 			t.Errorf("restore beside a minority: %v", err)
 		}
-		c.stop(at)
+		c.Stop(at)
 		refused("recovery where nobody else runs", recovery(), "asked")
 
-		first := stopped(c.servers[at].ID, c.folder(at))
-		first.RaftAddr, first.Network = c.servers[at].RaftAddr, c.net.Host(c.servers[at].RaftAddr)
+		first := stopped(c.Servers()[at].ID, c.Folder(at))
+		first.RaftAddr, first.Network = c.Servers()[at].RaftAddr, c.Host(c.Servers()[at].RaftAddr)
 		if _, _, err := first.Recover("test", func(raftfsm.StateSummary) error { return nil }); err != nil {
 			t.Fatal(err)
 		}
-		n := c.start(at)
+		n := c.Start(at)
 		eventually(t, "it leads alone", func() bool { _, leads := n.Leadership(); return leads })
 		refused("a second recovery", recovery(), "already restored or recovered")
 	})
@@ -427,22 +412,22 @@ func TestLivingMajorityIsNotGivenUp(t *testing.T) {
 func TestAddressOfALaterMemberIsNotFree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, logstore.Bolt)
-		c.put(key(0))
-		_, leader := c.leader()
+		c.Put(key(0))
+		_, leader := c.Leader()
 		var file bytes.Buffer
 		if err := leader.Snapshot().Write(&file); err != nil {
 			t.Fatal(err)
 		}
-		later := c.join("d")
+		later := c.Join("d")
 		eventually(t, "the member is added", func() bool {
-			_, leader := c.leader()
-			_, err := leader.AddMember(within(t, time.Minute), c.servers[later], raftfsm.MemberChangeOptions{})
+			_, leader := c.Leader()
+			_, err := leader.AddMember(within(t, time.Minute), c.Servers()[later], raftfsm.MemberChangeOptions{})
 			return err == nil
 		})
-		c.stop(later)
+		c.Stop(later)
 		for addr, want := range map[string]string{"d:3003": "is not lost", "e:3003": ""} {
 			r := stopped("r1", filepath.Join(t.TempDir(), "restored"))
-			r.RaftAddr, r.Network = addr, c.net.Host(addr)
+			r.RaftAddr, r.Network = addr, c.Host(addr)
 			_, err := r.Restore(bytes.NewReader(file.Bytes()), "test")
 			if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 				t.Errorf("restore at %s: %v, want %q", addr, err, want)
@@ -454,11 +439,11 @@ func TestAddressOfALaterMemberIsNotFree(t *testing.T) {
 // A member that has never received the state of its cluster can't replace the cluster.
 func TestRecoverNeedsAState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := prepareCluster(t, t.TempDir(), logstore.Bolt, "a", "b", "c")
-		c.start(0)
-		c.stop(0)
-		o := stopped("a", c.folder(0))
-		o.Network = c.net.Host(o.RaftAddr)
+		c := raftfsm.NewFixture(t, t.TempDir(), logstore.Bolt, "a", "b", "c")
+		c.Start(0)
+		c.Stop(0)
+		o := stopped("a", c.Folder(0))
+		o.Network = c.Host(o.RaftAddr)
 		_, _, err := o.Recover("test", func(raftfsm.StateSummary) error { return errors.New("asked") })
 		if err == nil || !strings.Contains(err.Error(), "has no state of a cluster") {
 			t.Errorf("recovered from nothing: %v", err)
