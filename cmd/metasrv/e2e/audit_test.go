@@ -60,10 +60,8 @@ func startAuthCluster(t *testing.T, args ...string) *authCluster {
 			"--peer-cert-file", cert, "--peer-key-file", key, "--peer-trusted-ca-file", c.files.TrustedCA,
 		}
 		c.start(m)
-		if m.conn, err = grpc.NewClient(m.GRPC, grpc.WithTransportCredentials(rpc.Client(store)),
-			grpc.WithPerRPCCredentials(credentials.PerRPCCredentials(bearer(bootstrapToken)))); err != nil {
-			t.Fatal(err)
-		}
+		c.connect(m, grpc.WithTransportCredentials(rpc.Client(store)),
+			grpc.WithPerRPCCredentials(credentials.PerRPCCredentials(bearer(bootstrapToken))))
 	}
 	t.Cleanup(c.end)
 	c.leader()

@@ -104,9 +104,11 @@ func (c *cluster) add(dir, id string) *member {
 	return m
 }
 
-func (c *cluster) connect(m *member) {
+// connect sets the connection to m, which is plaintext unless options have credentials.
+func (c *cluster) connect(m *member, options ...grpc.DialOption) {
 	c.t.Helper()
-	conn, err := grpc.NewClient(m.GRPC, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	plaintext := grpc.WithTransportCredentials(insecure.NewCredentials())
+	conn, err := grpc.NewClient(m.GRPC, append([]grpc.DialOption{plaintext}, options...)...)
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -227,10 +227,7 @@ func TestForwardingWithTokensOnly(t *testing.T) {
 	for _, m := range c.members {
 		f := ca.Member(m.ID)
 		m.args = []string{"--cert-file", f.Cert, "--key-file", f.Key}
-		var err error
-		if m.conn, err = grpc.NewClient(m.GRPC, grpc.WithTransportCredentials(rpc.Client(certstest.Open(t, certs.Files{TrustedCA: f.TrustedCA})))); err != nil {
-			t.Fatal(err)
-		}
+		c.connect(m, grpc.WithTransportCredentials(rpc.Client(certstest.Open(t, certs.Files{TrustedCA: f.TrustedCA}))))
 		c.start(m)
 	}
 	for _, m := range c.members {

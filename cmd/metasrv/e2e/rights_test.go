@@ -69,11 +69,7 @@ func newSecuredCluster(t *testing.T, ca *certstest.CA) (c *cluster, profilers []
 			"--peer-cert-file", files.Cert, "--peer-key-file", files.Key, "--peer-trusted-ca-file", files.TrustedCA, "--peer-client-cert-auth",
 			"--pprof-addr", profilers[i],
 		}
-		conn, err := grpc.NewClient(m.GRPC, grpc.WithTransportCredentials(admin))
-		if err != nil {
-			t.Fatal(err)
-		}
-		m.conn = conn
+		c.connect(m, grpc.WithTransportCredentials(admin))
 		c.start(m)
 	}
 	t.Cleanup(c.end)

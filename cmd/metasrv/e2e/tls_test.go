@@ -91,9 +91,7 @@ func TestSwitchToTLS(t *testing.T) {
 	w = startWriter(t, encrypted)
 	for _, m := range c.members {
 		_ = m.conn.Close()
-		if m.conn, err = grpc.NewClient(m.GRPC, grpc.WithTransportCredentials(rpc.Client(store))); err != nil {
-			t.Fatal(err)
-		}
+		c.connect(m, grpc.WithTransportCredentials(rpc.Client(store)))
 		c.restart(m, append(flags(m), "--auth")...)
 	}
 	w.end(t, encrypted)

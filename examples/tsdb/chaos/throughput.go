@@ -13,7 +13,6 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
-	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/internal/loadgen"
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
@@ -51,20 +50,7 @@ func measureThroughput(ctx context.Context, bin local.Binaries, out *local.StepP
 		c.Kill()
 		err = errors.Join(err, os.RemoveAll(dir))
 	}()
-	if err := c.StartMember(c.Members[0]); err != nil {
-		return err
-	}
-	if err := errors.Join(c.StartDatanode(c.Datanodes[0]), c.StartDatanode(c.Datanodes[1]), c.StartFrontend(c.Frontends[0])); err != nil {
-		return err
-	}
-	cl, err := client.New(client.Config{Endpoints: c.Endpoints()})
-	if err != nil {
-		return err
-	}
-	defer func() { _ = cl.Close() }()
-	if err := c.Wait(ctx, "two live datanodes and a frontend", func() bool {
-		return local.CountLiveDatanodes(ctx, cl) == 2 && c.Frontends[0].Healthy(ctx)
-	}); err != nil {
+	if err := c.StartAll(ctx); err != nil {
 		return err
 	}
 	db, err := sql.Open("mysql", "root@tcp("+c.Frontends[0].MySQL+")/public")

@@ -84,10 +84,8 @@ func measureFailoverAndDrain(ctx context.Context, bin local.Binaries, out *local
 func (t *timingRun) start(ctx context.Context) (err error) {
 	_ = mysql.SetLogger(discardLogger{}) // the only error is a nil logger
 	c := t.cluster
-	for _, m := range c.Members {
-		if err := c.StartMember(m); err != nil {
-			return err
-		}
+	if err := c.StartMembers(); err != nil {
+		return err
 	}
 	if err := c.Wait(ctx, "a metasrv leader", func() bool { return c.Leader(ctx) != nil }); err != nil {
 		return err

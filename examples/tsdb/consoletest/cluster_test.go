@@ -48,9 +48,7 @@ func startMembers(t *testing.T, size local.ClusterSize, flags ...string) *cluste
 	processes, err := local.New(t.TempDir(), local.Binaries{Metasrv: binDir + "/metasrv", Metactl: binDir + "/metactl", TSDB: binDir + "/tsdb"}, size)
 	check(t, err)
 	t.Cleanup(processes.Kill)
-	for _, m := range processes.Members {
-		check(t, processes.StartMember(m, slices.Concat(memberFlags, flags)...))
-	}
+	check(t, processes.StartMembers(slices.Concat(memberFlags, flags)...))
 	for _, m := range processes.Members {
 		eventually(t, m.ID+" is ready", func() bool { return m.Ready(t.Context()) })
 	}

@@ -93,13 +93,7 @@ func startSystem(t *testing.T) *system {
 		}
 		c.Kill()
 	})
-	for _, m := range c.Members {
-		check(t, c.StartMember(m))
-	}
-	for _, d := range c.Datanodes {
-		check(t, c.StartDatanode(d))
-	}
-	check(t, c.StartFrontend(c.Frontends[0]))
+	check(t, c.StartAll(t.Context()))
 	s := &system{Cluster: c, t: t}
 	s.client, err = client.New(client.Config{Endpoints: c.Endpoints()})
 	check(t, err)
@@ -107,9 +101,6 @@ func startSystem(t *testing.T) *system {
 	s.db, err = c.Frontends[0].OpenDB("public")
 	check(t, err)
 	t.Cleanup(func() { s.db.Close() })
-	check(t, c.Wait(t.Context(), "live datanodes and a frontend", func() bool {
-		return local.CountLiveDatanodes(t.Context(), s.client) == len(c.Datanodes) && c.Frontends[0].Healthy(t.Context())
-	}))
 	return s
 }
 

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"errors"
 	"os"
 	"testing"
 
@@ -27,19 +26,7 @@ func startCluster(t *testing.T, size local.ClusterSize) *local.Cluster {
 			t.Error(err)
 		}
 	})
-	for _, m := range c.Members {
-		err = errors.Join(err, c.StartMember(m))
-	}
-	for _, d := range c.Datanodes {
-		err = errors.Join(err, c.StartDatanode(d))
-	}
-	if err := errors.Join(err, c.StartFrontend(c.Frontends[0])); err != nil {
-		t.Fatal(err)
-	}
-	cl := connect(t, c.Endpoints()...)
-	if err := c.Wait(t.Context(), "the cluster responds", func() bool {
-		return local.CountLiveDatanodes(t.Context(), cl) == size.Datanodes && c.Frontends[0].Healthy(t.Context())
-	}); err != nil {
+	if err := c.StartAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	return c

@@ -174,7 +174,7 @@ func begin(t *testing.T, nodes int) *fixture {
 	cfg := membertest.SocketConfig(t)
 	cfg.GRPCAddr = freeAddr(t)
 	m := membertest.Start(t, cfg)
-	b := &fixture{client: connect(t, m, waitLimit), member: m}
+	b := &fixture{client: membertest.Connect(t, m, client.Config{CallTimeout: waitLimit}), member: m}
 	b.Cluster = b.another(t, cluster.Config{
 		Timeout: waitLimit, AnswerTimeout: waitLimit, SchemaAge: time.Nanosecond,
 		Hedge: query.HedgeConfig{AcceptDelay: waitLimit, ResultDelay: waitLimit},
@@ -193,21 +193,6 @@ func freeAddr(t *testing.T) string {
 		t.Fatal(err)
 	}
 	return addrs[0]
-}
-
-// connect returns a client of a member, whose calls have the given timeout.
-func connect(t *testing.T, m *server.Server, timeout time.Duration) *client.Client {
-	t.Helper()
-	c, err := client.New(client.Config{Endpoints: []string{m.GRPCAddr()}, CallTimeout: timeout})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := c.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-	return c
 }
 
 // another returns another Cluster. The default for its client is the client of the fixture.
@@ -644,7 +629,7 @@ func TestMetasrvAway(t *testing.T) {
 func TestMetasrvAwayIsQuick(t *testing.T) {
 	t.Parallel()
 	b := begin(t, 0)
-	c := b.another(t, cluster.Config{Client: connect(t, b.member, time.Hour), SchemaAge: time.Nanosecond})
+	c := b.another(t, cluster.Config{Client: membertest.Connect(t, b.member, client.Config{CallTimeout: time.Hour}), SchemaAge: time.Nanosecond})
 	if ok, err := hasSchema(c, "public"); !ok || err != nil {
 		t.Fatal(ok, err)
 	}

@@ -133,6 +133,14 @@ func (c *Cluster) StartMember(m *Member, args ...string) error {
 	return m.Start(cmd, proc.Config{Name: "metasrv-" + m.ID, Pipe: true})
 }
 
+// StartMembers calls StartMember for each member.
+func (c *Cluster) StartMembers(args ...string) (err error) {
+	for _, m := range c.Members {
+		err = errors.Join(err, c.StartMember(m, args...))
+	}
+	return err
+}
+
 // StartDatanode starts the process of a datanode.
 func (c *Cluster) StartDatanode(d *Datanode) (err error) {
 	id := fmt.Sprint(d.ID)
@@ -162,10 +170,10 @@ func (c *Cluster) StartFrontend(f *Frontend, args ...string) (err error) {
 	return err
 }
 
-// StartAll starts a cluster with one member, one frontend and no TLS, and waits until it serves.
+// StartAll starts a cluster with one frontend and no TLS, and waits until it serves.
 // frontendArgs are added to the command line of the frontend.
 func (c *Cluster) StartAll(ctx context.Context, frontendArgs ...string) error {
-	err := errors.Join(c.StartMember(c.Members[0]), c.StartFrontend(c.Frontends[0], frontendArgs...))
+	err := errors.Join(c.StartMembers(), c.StartFrontend(c.Frontends[0], frontendArgs...))
 	for _, d := range c.Datanodes {
 		err = errors.Join(err, c.StartDatanode(d))
 	}
