@@ -346,7 +346,8 @@ func testRecovery(t *testing.T, kind logstore.Kind) {
 		t.Fatal(err)
 	}
 	eventually(t, "one voter is missing", func() bool { return n.Status().MissingVoters == 1 })
-	if _, err := n.RemoveMember(ctx, c.Servers()[at].ID, raftfsm.RemoveMemberOptions{}, raftfsm.MemberChangeOptions{}); err != nil || n.Status().MissingVoters != 0 {
+	_, err = n.RemoveMember(ctx, c.Servers()[at].ID, raftfsm.RemoveMemberOptions{}, raftfsm.MemberChangeOptions{})
+	if err != nil || n.Status().MissingVoters != 0 {
 		t.Errorf("%d voters are missing after the error %v", n.Status().MissingVoters, err)
 	}
 }

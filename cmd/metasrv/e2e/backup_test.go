@@ -72,7 +72,8 @@ func backupsOutliveTheCluster(t *testing.T, location string) {
 	}
 
 	restored := c.add(t.TempDir(), "r1")
-	out, err := exec.Command(metactl, "backup", "restore", location, "--member-id", restored.ID, "--data-dir", restored.Dir, "--raft-addr", restored.Raft).CombinedOutput()
+	out, err := exec.Command(metactl, "backup", "restore", location,
+		"--member-id", restored.ID, "--data-dir", restored.Dir, "--raft-addr", restored.Raft).CombinedOutput()
 	if err != nil {
 		t.Fatalf("restore: %v\n%s", err, out)
 	}
