@@ -88,7 +88,7 @@ func TestOneWrongCounterIsDropped(t *testing.T) {
 					r := newReporter(t, capacity)
 					r.send(10, 100)
 					status := r.send(1, 100, func(req *metasrvpb.HeartbeatRequest) { set(req, wrong) })
-					if want := (Rates{400, 400, 400}); status.Rates != want || status.ReadLoad != 400 || status.Implausible != "" {
+					if want := (Rates{RCUs: 400, WCUs: 400, CCUs: 400}); status.Rates != want || status.ReadLoad != 400 || status.Implausible != "" {
 						t.Errorf("the status is %+v", status)
 					}
 					for _, report := range r.tracker.AppendRegions(nil, 1) {
@@ -97,11 +97,11 @@ func TestOneWrongCounterIsDropped(t *testing.T) {
 						}
 					}
 					r.send(10, 100)
-					if got, want := r.tracker.TakeNodeUnits()[0], (NodeUnits{1, 8000, 8000, Rates{RCUs: 400, WCUs: 400}}); got != want {
+					if got, want := r.tracker.TakeNodeUnits()[0], (NodeUnits{Node: 1, RCUs: 8000, WCUs: 8000, Peak: Rates{RCUs: 400, WCUs: 400}}); got != want {
 						t.Errorf("the node has served %+v, want %+v", got, want)
 					}
 					for _, u := range r.tracker.TakeRegionUnits(nil, 1, start) {
-						if u.Units != (Units{2000, 2000}) {
+						if u.Units != (Units{RCUs: 2000, WCUs: 2000}) {
 							t.Errorf("a region has served %+v", u)
 						}
 					}
