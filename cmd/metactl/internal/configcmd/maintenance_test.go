@@ -32,3 +32,12 @@ failed datanodes that lead regions: 1 4
 		t.Errorf("got\n%swant\n%s", got, want)
 	}
 }
+
+func TestShortenedLeaseNamesTheEarlierOnes(t *testing.T) {
+	rows := map[string]string{}
+	config := &metasrvpb.ClusterConfig{LeaseMs: 2500, LongestLeaseMs: 3_600_000}
+	describeSettings(&metasrvpb.GetConfigResponse{Config: config}, func(name, value string) { rows[name] = value })
+	if got, want := rows["lease"], "2.5s (earlier leases may last for up to 1h0m0s)"; got != want {
+		t.Errorf("the lease is %q, want %q", got, want)
+	}
+}
