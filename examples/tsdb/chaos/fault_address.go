@@ -48,7 +48,7 @@ var datanodeAddressFaults = []fault{
 var memberAddressFaults = []fault{
 	{"new address of member", 2, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		m := f.randomMember(ctx, r)
-		m.Process.Kill()
+		m.Kill()
 		m.DialRaft = f.moveProxyToNewPort(m.DialRaft, m.Machine, m.Raft)
 		if m != f.cluster.Members[0] { // keep one stable endpoint for nodes that miss the changes
 			f.cluster.SetAdvertisedAddr(m, f.moveProxyToNewPort(m.DialGRPC, m.Machine, m.GRPC))
@@ -72,7 +72,7 @@ var memberAddressFaults = []fault{
 			}
 		}
 		for _, m := range members {
-			m.Process.Kill()
+			m.Kill()
 		}
 		route(slices.Concat(members[1:], members[:1]))
 		for _, m := range members {

@@ -43,7 +43,7 @@ var combinedFaults = []fault{
 		var member sync.WaitGroup
 		defer member.Wait()
 		death.onKill = func() {
-			m.Process.Kill()
+			m.Kill()
 			member.Go(func() {
 				loadgen.Sleep(ctx, away)
 				f.restartMember(m)

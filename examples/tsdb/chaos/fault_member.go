@@ -20,16 +20,16 @@ import (
 var memberFaults = []fault{
 	{"kill member", 6, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		m, away := f.randomMember(ctx, r), randomDuration(r, 0, 3*time.Second)
-		m.Process.Kill()
+		m.Kill()
 		loadgen.Sleep(ctx, away)
 		f.restartMember(m)
 		return fmt.Sprintf("%s was away for %s", m.ID, away)
 	}},
 	{"pause member", 5, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		m, duration := f.randomMember(ctx, r), randomDuration(r, 100*time.Millisecond, 5*time.Second)
-		m.Process.Pause()
+		m.Pause()
 		loadgen.Sleep(ctx, duration)
-		m.Process.Resume()
+		m.Resume()
 		return fmt.Sprintf("%s stood still for %s", m.ID, duration)
 	}},
 	{"cut member", 4, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
@@ -49,7 +49,7 @@ var memberFaults = []fault{
 	{"kill all members", 1, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		away := randomDuration(r, 0, time.Second)
 		for _, m := range f.cluster.Members {
-			m.Process.Kill()
+			m.Kill()
 		}
 		loadgen.Sleep(ctx, away)
 		for _, m := range f.cluster.Members {
@@ -133,7 +133,7 @@ func (f *faultInjector) stopMembers(members ...*local.Member) time.Duration {
 	var stopping sync.WaitGroup
 	for _, m := range members {
 		stopping.Go(func() {
-			f.reportIfError(m.Process.Stop())
+			f.reportIfError(m.Stop())
 		})
 	}
 	stopping.Wait()
@@ -145,7 +145,7 @@ func (f *faultInjector) stopMembers(members ...*local.Member) time.Duration {
 func (f *faultInjector) replaceMember(m *local.Member, lost bool) string {
 	began, old, folder := time.Now(), m.ID, m.Dir
 	if lost {
-		m.Process.Kill()
+		m.Kill()
 	}
 	f.allowExit(m.Process, exitAfterRemoval)
 	f.retry(old+" is removed", func(ctx context.Context) error {
@@ -155,12 +155,12 @@ func (f *faultInjector) replaceMember(m *local.Member, lost bool) string {
 		return err
 	})
 	f.retry(old+" ends once it is removed", func(context.Context) error {
-		if m.Process.CheckRunning() == nil {
+		if m.CheckRunning() == nil {
 			return errors.New("it goes on")
 		}
 		return nil
 	})
-	m.Process.Kill()
+	m.Kill()
 	f.reportIfError(os.RemoveAll(folder))
 	f.assignNewID(m)
 	f.joinAsVoter(m)

@@ -26,7 +26,7 @@ func (f *faultInjector) checkMetasrvOutage(ctx context.Context, r *rand.Rand) er
 	}
 	loadgen.Sleep(ctx, leaseDuration)
 	for _, m := range f.cluster.Members {
-		m.Process.Kill()
+		m.Kill()
 	}
 	began := time.Now()
 	f.out.Print("  recovery phase: all members are dead")

@@ -77,7 +77,7 @@ func (f *faultInjector) restoreBackup(ctx context.Context, file string, late tim
 	defer f.lock.allowErrors()()
 	defer f.election.allowErrors()()
 	for _, m := range f.cluster.Members {
-		m.Process.Kill()
+		m.Kill()
 	}
 	for _, m := range f.cluster.Members {
 		if err := os.RemoveAll(m.Dir); err != nil {

@@ -155,7 +155,7 @@ func killMetasrvLeader(ctx context.Context, f *faultInjector, _ *rand.Rand, _ *m
 	if m == nil {
 		return ""
 	}
-	m.Process.Kill()
+	m.Kill()
 	f.restartMember(m)
 	return m.ID + " died"
 }

@@ -177,11 +177,11 @@ func TestOverviewDuringAnOutage(t *testing.T) {
 	b.see("h1", "healthy")
 	b.await("window.notReloaded = true")
 
-	leader.Process.Kill()
+	leader.Kill()
 	b.see("h1", "degraded")
 	b.see(".problems code", "metactl member remove "+leader.ID)
 
-	followers[1].Process.Kill()
+	followers[1].Kill()
 	b.see("h1", "unavailable")
 	b.see("#no-leader", "state of member "+followers[0].ID+", which is up to")
 	b.see("td", leader.HTTP)

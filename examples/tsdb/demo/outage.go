@@ -13,7 +13,7 @@ const outageLength = 6 * time.Second
 // members.
 func (d *demo) killAllMembers(ctx context.Context, w *metricsWriter) error {
 	for _, m := range d.cluster.Members {
-		m.Process.Kill()
+		m.Kill()
 		m.Process = nil
 	}
 	began, before := time.Now(), w.acknowledged.Load()

@@ -294,7 +294,7 @@ func (d *demo) killLeader(ctx context.Context) (*local.Member, error) {
 		return nil, err
 	}
 	begin := time.Now()
-	old.Process.Kill()
+	old.Kill()
 	old.Process = nil
 	d.out.Print("metasrv leader %s killed (kill -9), still writing", old.ID)
 	next, err := d.awaitLeader(ctx, "a new metasrv leader")

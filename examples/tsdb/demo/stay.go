@@ -67,8 +67,8 @@ func (d *demo) runUntilInterrupted(ctx context.Context) error {
 			return err
 		case <-ticker.C:
 			for _, m := range d.cluster.Members {
-				if m.Process != nil && m.Process.Exited() && ctx.Err() == nil { // users stop members to watch a failover
-					d.out.Print("member %s has ended; its log is %s", m.ID, m.Process.Log)
+				if m.Process != nil && m.Exited() && ctx.Err() == nil { // users stop members to watch a failover
+					d.out.Print("member %s has ended; its log is %s", m.ID, m.Log)
 					m.Process = nil
 				}
 			}

@@ -7,9 +7,11 @@ import (
 )
 
 const (
-	// maxUnitsPerReport and MaxUnitsPerSecond are sanity limits for the capacity units per report
-	// and per second. maxUnitsPerReport also catches wraparound of a 32-bit counter.
-	maxUnitsPerReport, MaxUnitsPerSecond = 1 << 30, 1e8
+	// maxUnitsPerReport is a sanity limit for the capacity units in a report. It also catches
+	// wraparound of a 32-bit counter.
+	maxUnitsPerReport = 1 << 30
+	// MaxUnitsPerSecond is the same for their rate.
+	MaxUnitsPerSecond = 1e8
 	// A rate counts as a spike if it exceeds both spikePeakFactor times the recent peak and
 	// spikeCapacityFactor times the node's capacity. If the capacity is unknown, minSpikeRate
 	// replaces the second threshold.

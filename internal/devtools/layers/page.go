@@ -53,5 +53,5 @@ func pageRow(pkg, summary string, repository fs.FS) string {
 	if pkg == "." {
 		pkg = rootPackage
 	}
-	return fmt.Sprintf("| `%s` | %s |\n", pkg, strings.ReplaceAll(text, "|", `\|`))
+	return fmt.Sprintf("| %#q | %s |\n", pkg, strings.ReplaceAll(text, "|", `\|`))
 }

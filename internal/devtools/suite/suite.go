@@ -1,7 +1,8 @@
 // Package suite marks the tests that are too slow for make test, and gives tests the programs that
 // they start.
 //
-// A marker is a statement of the test function itself, because internal/devtools/ci finds it in the source.
+// A marker is a statement of the test function itself, because internal/devtools/ci finds it in the
+// source.
 // Plain go test runs the tests of all suites, and -short skips the marked tests.
 package suite
 

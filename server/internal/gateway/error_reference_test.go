@@ -52,7 +52,7 @@ func TestErrorReference(t *testing.T) {
 		}
 		response := httptest.NewRecorder()
 		WriteError(response, err)
-		ofMembers = append(ofMembers, fmt.Sprintf("| `%s` | `%s` | %s | %d | %s | %s |",
+		ofMembers = append(ofMembers, fmt.Sprintf("| %#q | %#q | %s | %d | %s | %s |",
 			declared.reason, declared.name, rpccode.Code(errorOf(err).Code), response.Code, declared.meaning, clientReaction(t, err)))
 	}
 	for _, declared := range declaredErrors(t, "../../../client") {
@@ -83,7 +83,7 @@ func (e declaredError) libraryRow() string {
 	if token.IsExported(e.name) {
 		name = "`" + e.pkg + "." + e.name + "`"
 	}
-	return fmt.Sprintf("| `%s` | %s | %s |", e.reason, name, e.meaning)
+	return fmt.Sprintf("| %#q | %s | %s |", e.reason, name, e.meaning)
 }
 
 // declaredErrors returns the errors that a Go file defines, or all Go files below a folder.

@@ -53,7 +53,7 @@ func TestRowsSurviveTheLossOfTheLeaderAndOfADatanode(t *testing.T) {
 		leader = c.Leader(t.Context())
 		return leader != nil && local.AllReplicasInSync(t.Context(), cl)
 	})
-	leader.Process.Kill()
+	leader.Kill()
 	c.Datanodes[0].Process.Kill()
 	d.write("earlier")
 	d.create("later", 2, 2)

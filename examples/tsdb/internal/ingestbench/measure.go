@@ -48,7 +48,7 @@ func readUsage(pids []int) ([]usage, error) {
 func measure(ctx context.Context, c *local.Cluster, w workload, out io.Writer) error {
 	frontend, series := c.Frontends[0], w.series()
 	names := []string{"frontend", "datanode 1", "datanode 2", "metasrv", "sender"}
-	pids := []int{frontend.Process.PID(), c.Datanodes[0].Process.PID(), c.Datanodes[1].Process.PID(), c.Members[0].Process.PID(), os.Getpid()}
+	pids := []int{frontend.Process.PID(), c.Datanodes[0].Process.PID(), c.Datanodes[1].Process.PID(), c.Members[0].PID(), os.Getpid()}
 	if err := w.send(ctx, frontend, series, 0, 1); err != nil {
 		return err
 	}

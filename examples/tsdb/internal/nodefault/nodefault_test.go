@@ -196,7 +196,7 @@ func measureFault(t *testing.T, d *database, fault nodefault.Fault) {
 	outage, unnamed := d.outage(began), <-named
 	t.Logf("written again after %.1f s, named after %.1f s", outage.Seconds(), unnamed.Seconds())
 	if outage == 0 || outage > maxOutage || unnamed >= maxUnnamed {
-		t.Errorf("want an outage of at most %s, and %s within %s\n%s", maxOutage, fault.Kind, maxUnnamed, d.Members[0].Process.Tail())
+		t.Errorf("want an outage of at most %s, and %s within %s\n%s", maxOutage, fault.Kind, maxUnnamed, d.Members[0].Tail())
 	}
 	d.check(undo())
 	d.check(d.Wait(t.Context(), "the node is back in sync", func() bool { return local.AllReplicasInSync(t.Context(), d.client.Metasrv()) }))
@@ -255,7 +255,7 @@ func (d *database) keepCoresBusy() {
 
 func (d *database) wantNobodyBlamed() {
 	blame := regexp.MustCompile(`.*a datanode (is suspected|has failed|could not).*`)
-	if lines := blame.FindAllString(d.Members[0].Process.Output(), 10); len(lines) > 0 {
+	if lines := blame.FindAllString(d.Members[0].Output(), 10); len(lines) > 0 {
 		d.t.Errorf("metasrv has blamed datanodes: %q", lines)
 	}
 }
