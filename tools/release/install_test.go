@@ -43,7 +43,7 @@ func TestInstall(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, want := range map[string]string{
-		"metasrv": fmt.Sprintf("metasrv %s (%s, %s)\n", number, commit[:12], now.UTC().Format(time.DateOnly)),
+		"metasrv": fmt.Sprintf("metasrv %s (release %s, %s)\n", version, number, now.UTC().Format(time.DateOnly)),
 		"tsdb":    fmt.Sprintf("tsdb %s (%s)\n", number, version),
 	} {
 		if got, err := exec.CommandContext(t.Context(), filepath.Join(bin, name), "version").Output(); err != nil || string(got) != want {

@@ -50,23 +50,18 @@ func Version() string {
 	return "devel"
 }
 
-// describeBuild returns the release number, and in parentheses the commit and its date as far as
-// they are known. It marks the commit if the module version says that files were changed.
+// describeBuild returns the version, and in parentheses the release number, the commit and its date
+// as far as they are known. It omits the commit if the version already contains it. The version
+// comes first, because scripts compare that word with the version that a member reports.
 func describeBuild(version, commit, day string) string {
-	var source []string
-	if commit = commit[:min(12, len(commit))]; commit != "" {
-		if strings.HasSuffix(version, "+dirty") {
-			commit += "+dirty"
-		}
+	source := []string{"release " + release.Number}
+	if commit = commit[:min(12, len(commit))]; commit != "" && !strings.Contains(version, commit) {
 		source = append(source, commit)
 	}
 	if day != "" {
 		source = append(source, day)
 	}
-	if len(source) == 0 {
-		return release.Number
-	}
-	return release.Number + " (" + strings.Join(source, ", ") + ")"
+	return version + " (" + strings.Join(source, ", ") + ")"
 }
 
 // builtFrom and builtOn are the commit hash and commit date of the build. "make build" sets them,

@@ -12,6 +12,8 @@ import (
 	"github.com/metasrv/metasrv/internal/release"
 )
 
+const number = "release " + release.Number
+
 // newTree returns a command with a subcommand. Both write their output to b.
 func newTree(b *strings.Builder) *cobra.Command {
 	run := func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
@@ -93,7 +95,7 @@ func TestVersionIsOneLineEitherWay(t *testing.T) {
 		var b strings.Builder
 		root := newTree(&b)
 		root.SetArgs([]string{arg})
-		if err := root.Execute(); err != nil || b.String() != "tool "+release.Number+"\n" {
+		if err := root.Execute(); err != nil || b.String() != "tool "+Version()+" ("+number+")\n" {
 			t.Errorf("%s prints %q, %v", arg, b.String(), err)
 		}
 	}
@@ -106,18 +108,19 @@ func TestVersionNamesTheCommit(t *testing.T) {
 	var b strings.Builder
 	root := newTree(&b)
 	root.SetArgs([]string{"version"})
-	if err := root.Execute(); err != nil || b.String() != "tool "+release.Number+" (0123456789ab, 2026-12-21)\n" {
+	if err := root.Execute(); err != nil || b.String() != "tool devel-0123456789ab ("+number+", 2026-12-21)\n" {
 		t.Errorf("%q, %v", b.String(), err)
 	}
 }
 
+// A build of a tagged commit has the tag as its version, which doesn't name the commit.
 func TestDescribeBuild(t *testing.T) {
 	const commit = "0123456789abcdef"
 	for _, test := range []struct{ version, commit, day, want string }{
-		{"v0.1.0", commit, "2026-12-21", release.Number + " (0123456789ab, 2026-12-21)"},
-		{"v0.1.0", "", "", release.Number},
-		{"devel-0123456789ab", commit, "2026-12-21", release.Number + " (0123456789ab, 2026-12-21)"},
-		{"v0.0.0-20261221093000-0123456789ab+dirty", commit, "2026-12-21", release.Number + " (0123456789ab+dirty, 2026-12-21)"},
+		{"v0.1.0", commit, "2026-12-21", "v0.1.0 (" + number + ", 0123456789ab, 2026-12-21)"},
+		{"v0.1.0", "", "", "v0.1.0 (" + number + ")"},
+		{"devel-0123456789ab", commit, "2026-12-21", "devel-0123456789ab (" + number + ", 2026-12-21)"},
+		{"v0.0.0-20261221093000-0123456789ab+dirty", commit, "2026-12-21", "v0.0.0-20261221093000-0123456789ab+dirty (" + number + ", 2026-12-21)"},
 	} {
 		if got := describeBuild(test.version, test.commit, test.day); got != test.want {
 			t.Errorf("it is %q, want %q", got, test.want)
