@@ -610,9 +610,10 @@ man: ## Write manual pages, and completion for bash, zsh and fish, to bin/share
 
 # The version of the packages, unless VERSION is set: the tag of this commit, such as v1.2.3. A commit
 # without a tag has the release number, its time and its name, so that later commits have higher versions.
+# Until the number is tagged, it ends with -dev, which sorts before the release.
 NUMBER = $(shell sed -n 's/^const Number = "\(.*\)"$$/\1/p' internal/release/release.go)
 PACKAGED = $(shell git describe --tags --exact-match --match 'v[0-9]*' 2>/dev/null || \
-	echo "v$(NUMBER)+git$$(TZ=UTC git log -1 --date=format-local:%Y%m%d%H%M%S --format=%cd.%h 2>/dev/null)")
+	echo "$$(git tag --list v$(NUMBER) 2>/dev/null | grep . || echo v$(firstword $(subst -, ,$(NUMBER)))-dev)+git$$(TZ=UTC git log -1 --date=format-local:%Y%m%d%H%M%S --format=%cd.%h 2>/dev/null)")
 NFPM := $(GO) tool -modfile=$(CURDIR)/tools/packages/go.mod -n nfpm
 
 # GOARCH=arm64 builds them for another processor. The same commit gives the same files.
