@@ -82,7 +82,9 @@ func TestPlantedImportsAreCaught(t *testing.T) {
 		{"server/internal/admit", "server/internal/member", "only earlier rows: server/internal/admit -> server/internal/member"},
 		{"server/internal/api/store", "server/internal/api/locks", "only earlier rows: server/internal/api/store -> "},
 		{"server", "internal/devtools/seed", "Metasrv must never link Testing: cmd/metasrv -> server -> internal/devtools/seed"},
-		{"deploy/controller", "client/clienttest", "Controller must never link Testing"},
+		{"deploy/controller", "client/clienttest", "Controller must never link Fixtures"},
+		{"client/clienttest", "server", "Fixtures must never link Server"},
+		{"client", "internal/tracing", "Client must never link internal/tracing"},
 		{"internal/unlisted", ".", "internal/unlisted is in no layer"},
 	} {
 		table, g := load(t)
