@@ -58,6 +58,14 @@ func nondeterminismReason(info *types.Info, n ast.Node) string {
 		return "no select"
 	case *ast.SendStmt:
 		return "no channels"
+	case *ast.UnaryExpr:
+		if n.Op == token.ARROW {
+			return "no channels"
+		}
+	case *ast.AssignStmt:
+		if n.Tok != token.ASSIGN && n.Tok != token.DEFINE && isFloat(underlyingType(info, n.Lhs[0])) {
+			return "no arithmetic on floats"
+		}
 	case *ast.RangeStmt:
 		if _, ok := underlyingType(info, n.X).(*types.Map); ok {
 			return "the order of a map is random; range over slices.Sorted(maps.Keys(m))"
