@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// For waits for d. It returns false if ctx is done first.
+// For waits for d. It returns false if ctx is done by then.
 func For(ctx context.Context, d time.Duration) bool {
 	if d <= 0 {
 		return ctx.Err() == nil
@@ -15,7 +15,7 @@ func For(ctx context.Context, d time.Duration) bool {
 	defer timer.Stop()
 	select {
 	case <-timer.C:
-		return true
+		return ctx.Err() == nil
 	case <-ctx.Done():
 		return false
 	}
