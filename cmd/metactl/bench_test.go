@@ -52,7 +52,6 @@ func memberForBench(t *testing.T) *realMember {
 }
 
 func TestBenchPutCleansUp(t *testing.T) {
-	t.Parallel()
 	c := memberForBench(t)
 	report, says, code := runBench(t.Context(), t, c, "put", "--yes", "--clients", "4", "--count", "200", "--keys", "50")
 	if code != 0 || report.Operations != 200 || len(report.Errors) != 0 || report.LatencyMS.P50 <= 0 {
@@ -68,7 +67,6 @@ func TestBenchPutCleansUp(t *testing.T) {
 }
 
 func TestBenchNamesWhatItKeeps(t *testing.T) {
-	t.Parallel()
 	c := memberForBench(t)
 	report, _, code := runBench(t.Context(), t, c, "put", "--yes", "--keep", "--clients", "1", "--count", "5", "--prefix", "mine/")
 	if keys := c.keys(t); code != 0 || len(keys) == 0 || !strings.HasPrefix(keys[0], "mine/") {
@@ -80,7 +78,6 @@ func TestBenchNamesWhatItKeeps(t *testing.T) {
 }
 
 func TestBenchAfterAnInterruptionCleansUp(t *testing.T) {
-	t.Parallel()
 	c := memberForBench(t)
 	ctx, interrupt := context.WithCancel(t.Context())
 	var watcher sync.WaitGroup
@@ -176,7 +173,6 @@ func TestBenchRangeAsksAllMembers(t *testing.T) {
 }
 
 func TestBenchRangeReadsWhatItWrote(t *testing.T) {
-	t.Parallel()
 	c := memberForBench(t)
 	report, says, code := runBench(t.Context(), t, c, "range", "--yes", "--clients", "4", "--keys", "20", "--count", "200")
 	if code != 0 || report.Operations != 200 {
