@@ -19,6 +19,7 @@ import (
 // options holds the command-line flags of the benchmark.
 type options struct {
 	metasrv, metactl, etcd string
+	baseline               string
 	duration, warmup       time.Duration
 	rounds                 int
 	clients                string
@@ -42,6 +43,7 @@ func (c *comparison) measurements() []measurement {
 		{"empty", c.measureGRPC},
 		{"put", c.benchPut},
 		{"put-wal", c.benchPutWAL},
+		{"builds", c.compareBuilds},
 		{"range", c.benchRange},
 		{"route", c.benchRoute},
 		{"failover", c.benchFailover},
@@ -69,6 +71,7 @@ func runComparison(ctx context.Context, args []string, out io.Writer) error {
 	f.StringVar(&c.metasrv, "metasrv", "metasrv", "the server")
 	f.StringVar(&c.metactl, "metactl", "metactl", "its tool")
 	f.StringVar(&c.etcd, "etcd", "etcd", "the server to compare with")
+	f.StringVar(&c.baseline, "baseline", "", "another build of the server, for the measurement builds")
 	f.DurationVar(&c.duration, "duration", time.Minute, "time of a measurement")
 	f.DurationVar(&c.warmup, "warmup", 5*time.Second, "load before it")
 	f.IntVar(&c.rounds, "rounds", 2, "how often each store is measured, in turn")
@@ -113,6 +116,9 @@ func (c *comparison) validateFlags(measurements []measurement) error {
 	if c.quick {
 		c.duration, c.warmup, c.rounds, c.kills = min(c.duration, 2*time.Second), 500*time.Millisecond, 1, 2
 		c.tables, c.keys, c.clients = min(c.tables, 300), min(c.keys, 5000), "16"
+	}
+	if c.rounds < 1 {
+		return fmt.Errorf("-rounds: %d is not positive", c.rounds)
 	}
 	for s := range strings.SplitSeq(c.clients, ",") {
 		n, err := strconv.Atoi(s)
@@ -180,6 +186,16 @@ func (c *comparison) measureInterleaved(ctx context.Context, clusters []*cluster
 		}
 	}
 	return all, nil
+}
+
+// printRounds prints the ranges of the results of measureInterleaved.
+func (c *comparison) printRounds(clusters []*cluster, all []*benchStats) {
+	for i, cl := range clusters {
+		c.printf("%s", roundsLine(cl.name(), all[i]))
+	}
+	if len(all) == 2 {
+		c.printf("  rounds ratio: rate=%v cpu=%v", all[0].rates.over(all[1].rates), all[0].cpus.over(all[1].cpus))
+	}
 }
 
 func (c *comparison) syncDisksAndPause(ctx context.Context) error {

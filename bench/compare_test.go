@@ -37,6 +37,10 @@ func TestLines(t *testing.T) {
 	if got := comparisonLine("put clients=64", "metasrv", a, b); got != want {
 		t.Errorf("line\n%s, want\n%s", got, want)
 	}
+	want = `  rounds a: rate=300.00 (200.00..400.00) p50=2.00 (1.00..3.00) p99=8.00 (6.00..10.00) cpu_us=50.00 (40.00..60.00)`
+	if got := roundsLine("a", a); got != want {
+		t.Errorf("line\n%s, want\n%s", got, want)
+	}
 	want = `empty 300/s p50=2.00 p99=10.0 cpu_us=50.0`
 	if got := resultLine("empty", a); got != want {
 		t.Errorf("line\n%s, want\n%s", got, want)

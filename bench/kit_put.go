@@ -138,7 +138,6 @@ func (c *kitComparison) measurePuts(ctx context.Context, cl putCluster, clients 
 		return err
 	}
 	stats.add(report, cpu)
-	stats.rates = append(stats.rates, report.PerSecond)
 	stats.diskKB = append(stats.diskKB, ratio(float64(writtenBytes(cl.pids)-before)/1000, float64(report.Operations)))
 	return nil
 }

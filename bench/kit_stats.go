@@ -13,6 +13,14 @@ func (s samples) median() float64 {
 	return (sorted[(len(s)-1)/2] + sorted[len(s)/2]) / 2
 }
 
+// over divides s by other, round by round.
+func (s samples) over(other samples) (ratios samples) {
+	for round := range s {
+		ratios = append(ratios, ratio(s[round], other[round]))
+	}
+	return ratios
+}
+
 // String returns the median and the range.
 func (s samples) String() string {
 	return fmt.Sprintf("%.2f (%.2f..%.2f)", s.median(), slices.Min(s), slices.Max(s))
@@ -22,16 +30,13 @@ func (s samples) String() string {
 type putStats struct {
 	benchStats
 	name string
-	// rates has puts a second, and diskKB the disk writes of all three servers for one put.
-	rates, diskKB samples
+	// diskKB has the disk writes of all three servers for one put.
+	diskKB samples
 }
 
 // ratioLine compares the rates of two stores round by round. Paired values are printed as a/b.
 func ratioLine(title string, a, b *putStats, target float64) string {
-	var ratios samples
-	for round := range a.rates {
-		ratios = append(ratios, ratio(a.rates[round], b.rates[round]))
-	}
+	ratios := a.rates.over(b.rates)
 	failures := a.formatErrors(a.name) + b.formatErrors(b.name)
 	return fmt.Sprintf("%s %s=%.0f/s %s=%.0f/s ratio=%v target>=%g %s p50=%.2f/%.2f p99=%.1f/%.1f cpu_us=%.0f/%.0f disk_kb=%.2f/%.2f%s",
 		title, a.name, a.rates.median(), b.name, b.rates.median(), ratios, target, verdict(ratios.median() >= target && failures == ""),

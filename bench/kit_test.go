@@ -6,8 +6,8 @@ import (
 )
 
 func TestKitVerdicts(t *testing.T) {
-	a := &putStats{name: "a", rates: samples{100, 400, 300}, diskKB: samples{3, 6}}
-	b := &putStats{name: "b", rates: samples{100, 200, 100}, diskKB: samples{0}}
+	a := &putStats{name: "a", benchStats: benchStats{rates: samples{100, 400, 300}}, diskKB: samples{3, 6}}
+	b := &putStats{name: "b", benchStats: benchStats{rates: samples{100, 200, 100}}, diskKB: samples{0}}
 	failing := *a
 	failing.errors = map[string]uint64{"timeout": 1}
 	for _, test := range []struct{ line, want string }{

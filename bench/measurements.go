@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os/exec"
+	"slices"
 	"strings"
 	"time"
 
@@ -41,6 +42,7 @@ func (c *comparison) measureGRPC(ctx context.Context) error {
 		c.grpcBaseline.add(r, cpu)
 	}
 	c.printf("%s", resultLine(fmt.Sprintf("empty clients=%d", c.fixedClientCount()), c.grpcBaseline))
+	c.printf("%s", roundsLine("empty", c.grpcBaseline))
 	return nil
 }
 
@@ -89,7 +91,28 @@ func (c *comparison) comparePuts(ctx context.Context, k storeDriver, syncs int) 
 			line += fmt.Sprintf(" of_empty_rate=%.2f", ratio(all[0].perSecond, c.grpcBaseline.perSecond))
 		}
 		c.printf("%s", line)
+		c.printRounds(clusters, all)
 	}
+	return nil
+}
+
+// compareBuilds compares the puts of two builds of metasrv.
+func (c *comparison) compareBuilds(ctx context.Context) error {
+	if c.baseline == "" {
+		c.printf("builds: -baseline names no second build")
+		return nil
+	}
+	clusters, end, err := c.startClusters(ctx, c.metasrvDriver(), metasrvDriver{label: "baseline", bin: c.baseline, metactl: c.metactl})
+	if err != nil {
+		return err
+	}
+	defer end()
+	all, err := c.measureInterleaved(ctx, clusters, c.newWorkload("put", c.fixedClientCount()))
+	if err != nil {
+		return err
+	}
+	c.printf("builds put clients=%d%s%s", c.fixedClientCount(), all[0].formatErrors("metasrv"), all[1].formatErrors("baseline"))
+	c.printRounds(clusters, all)
 	return nil
 }
 
@@ -110,6 +133,7 @@ func (c *comparison) benchRange(ctx context.Context) error {
 		return err
 	}
 	c.printf("%s", comparisonLine(fmt.Sprintf("range clients=%d", c.fixedClientCount()), "metasrv", all[0], all[1]))
+	c.printRounds(clusters, all)
 	return nil
 }
 
@@ -166,6 +190,7 @@ func (c *comparison) benchRoute(ctx context.Context) error {
 			line += fmt.Sprintf(" of_empty=%.2f", float64(all[0].cpu)/float64(c.grpcBaseline.cpu))
 		}
 		c.printf("%s", line)
+		c.printRounds(clusters, all)
 	}
 	return nil
 }
@@ -199,6 +224,7 @@ func (c *comparison) benchFailover(ctx context.Context) error {
 		}
 		median, worst := medianAndWorst(took)
 		line = append(line, fmt.Sprintf("%s_median=%s %s_worst=%s", k.name(), median.Round(time.Millisecond), k.name(), worst.Round(time.Millisecond)))
+		line = append(line, fmt.Sprintf("%s_best=%s", k.name(), slices.Min(took).Round(time.Millisecond)))
 	}
 	c.printf("failover kills=%d %s", c.kills, strings.Join(line, " "))
 	return nil

@@ -19,6 +19,8 @@ type benchStats struct {
 	cpu        time.Duration
 	errors     map[string]uint64
 	operations uint64
+	// These have one value for each round.
+	rates, p50s, p99s, cpus samples
 }
 
 func (f *benchStats) add(r *loadgen.Report, cpu time.Duration) {
@@ -26,6 +28,8 @@ func (f *benchStats) add(r *loadgen.Report, cpu time.Duration) {
 	f.perSecond, f.items = share(f.perSecond, r.PerSecond), share(f.items, r.ItemsPerSecond)
 	f.p50, f.p99 = share(f.p50, r.LatencyMS.P50), max(f.p99, r.LatencyMS.P99)
 	f.cpu = time.Duration(share(float64(f.cpu), float64(cpu)))
+	f.rates, f.cpus = append(f.rates, r.PerSecond), append(f.cpus, cpu.Seconds()*1e6)
+	f.p50s, f.p99s = append(f.p50s, r.LatencyMS.P50), append(f.p99s, r.LatencyMS.P99)
 	f.rounds++
 	f.operations += r.Operations
 	if f.errors == nil {
@@ -69,6 +73,11 @@ func resultLine(title string, f *benchStats) string {
 		line += fmt.Sprintf(" cpu_us=%.1f", f.cpuMicros())
 	}
 	return line + f.formatErrors("requests")
+}
+
+// roundsLine formats the median and the range of each figure over the rounds.
+func roundsLine(name string, f *benchStats) string {
+	return fmt.Sprintf("  rounds %s: rate=%v p50=%v p99=%v cpu_us=%v", name, f.rates, f.p50s, f.p99s, f.cpus)
 }
 
 func ratio(a, b float64) float64 {
