@@ -7,7 +7,7 @@ import (
 )
 
 // A member holds two states while it installs a snapshot. So a state may take maxStatePercent of
-// the memory limit, which leaves a fifth for everything else. docs/performance.md has the
+// the memory limit, which leaves a fifth for everything else. raftfsm/DESIGN.md has the
 // measurements. The alerts in deploy/prometheus repeat these numbers.
 const (
 	maxStatePercent   = 40

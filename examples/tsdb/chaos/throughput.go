@@ -87,7 +87,7 @@ func measureThroughput(ctx context.Context, bin local.Binaries, out *local.StepP
 		return ctx.Err()
 	}
 	table.WriteString(formatQueryResults(readerCounts, queries))
-	out.Print("the rows for docs/performance.md:")
+	out.Print("the results as rows of a table:")
 	out.PrintRaw(table.String())
 	return nil
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// throughputTableHeading is the heading row for this benchmark in the table in docs/performance.md.
+// throughputTableHeading is the heading row of the printed results.
 const throughputTableHeading = "| **Example database**, 2 datanodes, 1,000 rows a write | | |\n"
 
 // formatWriteResult formats a write benchmark result as a Markdown table row. best is the highest

@@ -7,7 +7,7 @@ import (
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
-// TestLoadTable checks the rows that are copied into docs/performance.md.
+// TestLoadTable checks the printed rows.
 func TestLoadTable(t *testing.T) {
 	took := func(calls int, itemsPerCall time.Duration) (h loadgen.Histogram) {
 		for range calls {

@@ -8,7 +8,7 @@ import (
 const tableHeading = "| query | rows: table; answer | MariaDB | pushdown | all processes of tsdb | frontend | bytes to the frontend |\n" +
 	"|---|---|---|---|---|---|---|\n"
 
-// tableRows returns the rows for docs/performance.md.
+// tableRows returns the results as rows of a Markdown table.
 func (r result) tableRows(q query) string {
 	cells := func(u usage) string {
 		return fmt.Sprintf("%.1f ms | %.1f ms, %.1f %% | %d kB",

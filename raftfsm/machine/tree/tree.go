@@ -1,5 +1,5 @@
 // Package tree implements the copy-on-write ordered map that holds the replicated state.
-// docs/performance.md compares it with third-party B-trees, which are slower.
+// raftfsm/DESIGN.md compares it with third-party B-trees, which are slower.
 package tree
 
 import "strings"
