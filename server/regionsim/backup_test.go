@@ -67,7 +67,12 @@ func (f *fault) restoreBackup() {
 	}
 	f.event("metasrv is lost, and restored from revision %d", backup.Revision())
 	f.mu.Unlock()
+	version := f.quorum.View().ClusterVersion()
 	f.restore(backup, f.upTo(10*time.Second))
+	// A rebuilt state begins at an earlier version, which real members raise by themselves.
+	if backup.Revision() == 0 && version == machine.EntryVersion {
+		f.raiseVersion()
+	}
 	<-f.leading
 	f.noteLease()
 	if f.awaitEnd() {

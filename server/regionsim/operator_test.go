@@ -172,6 +172,11 @@ func (f *fault) rule() {
 func (f *fault) upgrade() {
 	f.leading <- struct{}{}
 	defer func() { <-f.leading }()
+	f.raiseVersion()
+}
+
+// raiseVersion raises the cluster version to the newest one. The caller holds f.leading.
+func (f *fault) raiseVersion() {
 	from := f.quorum.View().ClusterVersion()
 	if from == machine.EntryVersion {
 		return
