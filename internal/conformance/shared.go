@@ -154,9 +154,15 @@ func checkOtherStore(c *cluster) {
 	stray := others[0]
 	stray.kill()
 	stray.bucket = otherBucket
-	if c.startNodes(stray); c.storeID(stray) == c.storeID(owner.node) {
-		c.must(Store.broken("nodes %d and %d have different buckets, but the same shared_store_id", stray.id, owner.id))
-	}
+	// Check the heartbeat itself, because metasrv may refuse it, and the process then ends.
+	mainStore := c.storeID(owner.node)
+	c.relay.intercept(func(request *metasrvpb.HeartbeatRequest) error {
+		if request.GetPeer().GetId() == stray.id && request.GetIncarnation() == 0 && request.GetNode().GetSharedStoreId() == mainStore {
+			return Store.broken("nodes %d and %d have different buckets, but the same shared_store_id", stray.id, owner.id)
+		}
+		return nil
+	})
+	c.startNodes(stray)
 	owner.kill()
 	t.writeSome(Instruction)
 	t.verify(Durability)
