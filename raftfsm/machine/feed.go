@@ -96,7 +96,9 @@ func (f *Feed) Read(ctx context.Context, from uint64) ([]state.Revision, error) 
 		}
 		//purity:allow readers of the feed wait here; appliers never do
 		select {
+		//purity:allow only readers of the feed wait here
 		case <-changed:
+		//purity:allow only readers of the feed wait here
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
