@@ -6,6 +6,8 @@ import (
 	"go/token"
 	"go/types"
 	"slices"
+
+	"golang.org/x/tools/go/types/typeutil"
 )
 
 // impurePackages says why apply code may not use a package, or the packages below it.
@@ -25,13 +27,19 @@ var impurePackages = map[string]string{
 // clockNames has the names in package time that depend on the machine's clock or time zone.
 var clockNames = []string{"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "Tick", "NewTimer", "NewTicker", "Local"}
 
+const randomMapOrder = "the order of a map is random; range over slices.Sorted(maps.Keys(m))"
+
 // check returns one message for each line of apply code that may be nondeterministic.
 func (p *program) check() (findings []string) {
 	reported := map[line]bool{}
 	for _, c := range slices.Concat(p.applyCode(), p.pureFiles) {
+		sorted := map[ast.Node]bool{}
 		for node := range ast.Preorder(c.node) {
+			if call, ok := node.(*ast.CallExpr); ok && calls(c.info, call, "slices", "Sorted") {
+				sorted[call.Args[0]] = true
+			}
 			why := nondeterminismReason(c.info, node)
-			if why == "" {
+			if why == "" || why == randomMapOrder && sorted[node] {
 				continue
 			}
 			at := p.fset.Position(node.Pos())
@@ -68,7 +76,11 @@ func nondeterminismReason(info *types.Info, n ast.Node) string {
 		}
 	case *ast.RangeStmt:
 		if _, ok := underlyingType(info, n.X).(*types.Map); ok {
-			return "the order of a map is random; range over slices.Sorted(maps.Keys(m))"
+			return randomMapOrder
+		}
+	case *ast.CallExpr:
+		if calls(info, n, "maps", "All", "Keys", "Values") {
+			return randomMapOrder
 		}
 	case *ast.BinaryExpr:
 		if isArithmetic(n.Op) && isFloat(underlyingType(info, n)) {
@@ -76,6 +88,12 @@ func nondeterminismReason(info *types.Info, n ast.Node) string {
 		}
 	}
 	return ""
+}
+
+// calls reports whether call invokes one of the named functions of the package pkg.
+func calls(info *types.Info, call *ast.CallExpr, pkg string, names ...string) bool {
+	callee := typeutil.StaticCallee(info, call)
+	return callee != nil && callee.Pkg().Path() == pkg && slices.Contains(names, callee.Name())
 }
 
 func reasonAgainstUse(used types.Object) string {
