@@ -60,6 +60,7 @@ func exampleProblems() map[string][]health.Problem {
 		"NonVoterNotPromoted":   {health.NonVoterNotPromoted("m4")},
 		"MemberWithoutLeader":   {health.MemberWithoutLeader("m3", "10.0.0.3:3002", "10.0.0.3:3003", "m1")},
 		"NoLeader":              {health.NoLeader()},
+		"ElectionPending":       {health.ElectionPending()},
 		"LeaderUnreachable":     {health.LeaderUnreachable("the metasrv leader m1 does not respond")},
 		"MemberListUnavailable": {health.MemberListUnavailable()},
 		"StatsUnavailable":      {health.StatsUnavailable(errors.New("deadline exceeded"))},

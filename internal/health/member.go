@@ -170,11 +170,23 @@ func ClusterIncarnationMismatch(cluster uint64, one, other EndpointIncarnation) 
 
 // NoLeader describes a cluster without a metasrv leader.
 func NoLeader() Problem {
-	return unavailable("no_leader",
-		"the cluster has no metasrv leader: metadata writes and heartbeats fail until a majority of the members is up and connected").
+	return leaderless().
 		run("Don't restart datanodes or frontends, which may still be serving. Start the members that don't respond, each on its machine",
 			cmdStartMember).
 		run("If their disks are lost", cmdRecover)
+}
+
+// ElectionPending describes a cluster without a metasrv leader in which a majority of the voters
+// responds. It suggests no recovery, which could lose writes.
+func ElectionPending() Problem {
+	return leaderless().
+		run("Don't restart datanodes or frontends, which may still be serving. A majority responds, so if this lasts, "+
+			"look at the members' logs and the network between their raft ports. Wait for the election", cmdAwaitElection)
+}
+
+func leaderless() Problem {
+	return unavailable("no_leader",
+		"the cluster has no metasrv leader: metadata writes and heartbeats fail until a majority of the members is up and connected")
 }
 
 // LeaderUnreachable describes a metasrv leader that exists, but has not responded to the caller.

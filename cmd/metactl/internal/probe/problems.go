@@ -27,7 +27,7 @@ func HealthInput(results []Result, members []*metasrvpb.Member) health.Cluster {
 		}))...)
 	}
 	if leader == nil {
-		c.ProbeProblems = append(c.ProbeProblems, noLeaderProblem(results))
+		c.ProbeProblems = append(c.ProbeProblems, noLeaderProblem(results, members))
 	}
 	voters := map[string]bool{}
 	for _, m := range members {
@@ -81,7 +81,7 @@ func unreachableProblems(results []Result, hasLeader bool) (faults []health.Prob
 }
 
 // noLeaderProblem diagnoses why results contain no metasrv leader.
-func noLeaderProblem(results []Result) health.Problem {
+func noLeaderProblem(results []Result, members []*metasrvpb.Member) health.Problem {
 	running := slices.DeleteFunc(slices.Clone(results), func(a Result) bool { return a.Err != nil && !a.FailureKind().serverResponded() })
 	if ReportedLeaderID(results) == "" && 2*len(running) > len(results) &&
 		slices.ContainsFunc(results, func(a Result) bool { return health.IsBlockedOnlyByTLS(a.Status) }) {
@@ -93,7 +93,27 @@ func noLeaderProblem(results []Result) health.Problem {
 	if wrong := MissingLeaderText(results); wrong != MsgNoLeader {
 		return health.LeaderUnreachable(wrong)
 	}
+	if majorityResponds(results, members) {
+		return health.ElectionPending()
+	}
 	return health.NoLeader()
+}
+
+// majorityResponds reports whether most voters respond, and still have their state.
+func majorityResponds(results []Result, members []*metasrvpb.Member) bool {
+	voters, responding := 0, 0
+	for _, m := range members {
+		if !m.GetVoter() {
+			continue
+		}
+		voters++
+		if slices.ContainsFunc(results, func(a Result) bool {
+			return a.ID == m.GetId() && a.Err == nil && !a.OtherCluster && a.Status.GetWaitsFor() == ""
+		}) {
+			responding++
+		}
+	}
+	return 2*responding > voters
 }
 
 // isolatedMemberProblems returns a problem for each reachable member that reports no leader while

@@ -32,6 +32,37 @@ func TestVoterWithoutAddressIsNamed(t *testing.T) {
 	}
 }
 
+// A recovery can lose writes, so status suggests it only if too few voters are left for an election.
+func TestRecoveryIsSuggestedOnlyWithoutAMajority(t *testing.T) {
+	members := []*metasrvpb.Member{{Id: "m1", Voter: true}, {Id: "m2", Voter: true}, {Id: "m3", Voter: true}, {Id: "m4"}}
+	running := func(i int) Result {
+		return Result{ID: members[i].Id, Status: &metasrvpb.StatusResponse{Member: members[i]}}
+	}
+	dead := Result{ID: "m2", Err: status.Error(codes.Unavailable, "connection refused")}
+	emptied, foreign := running(1), running(1)
+	foreign.OtherCluster = true
+	emptied.Status.WaitsFor = "a cluster to add it"
+	for name, test := range map[string]struct {
+		results []Result
+		members []*metasrvpb.Member
+		elects  bool
+	}{
+		"two voters":                {[]Result{running(0), running(1)}, members, true},
+		"one voter":                 {[]Result{running(0), dead}, members, false},
+		"another cluster responds":  {[]Result{running(0), foreign}, members, false},
+		"one of two voters":         {[]Result{running(0)}, members[:2], false},
+		"a voter at two endpoints":  {[]Result{running(0), running(0)}, members, false},
+		"a voter and a non-voter":   {[]Result{running(0), running(3)}, members, false},
+		"a voter has lost its disk": {[]Result{running(0), emptied}, members, false},
+		"no list of members":        {[]Result{running(0), running(1)}, nil, false},
+	} {
+		text := strings.Join(health.Evaluate(HealthInput(test.results, test.members)).Problems, "\n")
+		if strings.Contains(text, "metasrv recover") == test.elects || strings.Contains(text, "Wait for the election") != test.elects {
+			t.Errorf("%s: status says:\n%s", name, text)
+		}
+	}
+}
+
 // A member that responds, but isn't ready, can't replace another one.
 func TestMemberThatIsNotReadyDoesNotCount(t *testing.T) {
 	var members []*metasrvpb.Member
