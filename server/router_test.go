@@ -141,6 +141,9 @@ func TestCreateErrors(t *testing.T) {
 		{"other cluster", 1, createRequest("t", func(r *metasrvpb.CreateRequest) {
 			r.Header = &metasrvpb.RequestHeader{ClusterId: 78}
 		}), refusal{Code: codes.FailedPrecondition, Reason: "CLUSTER_MISMATCH"}},
+		{"other incarnation", 1, createRequest("t", func(r *metasrvpb.CreateRequest) {
+			r.Header = &metasrvpb.RequestHeader{ClusterIncarnation: 78}
+		}), refusal{Code: codes.FailedPrecondition, Reason: "CLUSTER_MISMATCH"}},
 		{"schema of the future", 1, createRequest("t", func(r *metasrvpb.CreateRequest) { addUnknown(r.Schema) }),
 			refusal{Code: codes.InvalidArgument, Reason: "INVALID_ARGUMENT"}},
 	}

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -147,17 +148,17 @@ func killUnderLoad(t *testing.T, c *cluster) {
 	}
 	ctx, stop := context.WithCancel(t.Context())
 	var writers sync.WaitGroup
-	acknowledged := make([]int, 8)
-	var writing atomic.Int64 // the number of writers with an acknowledged write
+	acknowledged := make([][]string, 8) // the keys of each writer
+	var writing atomic.Int64            // the number of writers with an acknowledged write
 	for w := range acknowledged {
 		writers.Go(func() {
 			for i := 1; ctx.Err() == nil; i++ {
-				_, err := cl.Store().Put(ctx, &metasrvpb.PutRequest{Key: fmt.Appendf(nil, "w%d", w), Value: fmt.Append(nil, i)})
-				if err == nil {
-					if acknowledged[w] == 0 {
+				key := fmt.Appendf(nil, "w%d/%d", w, i) // a new key, so that no later write hides a loss
+				if _, err := cl.Store().Put(ctx, &metasrvpb.PutRequest{Key: key, Value: key}); err == nil {
+					if len(acknowledged[w]) == 0 {
 						writing.Add(1)
 					}
-					acknowledged[w] = i
+					acknowledged[w] = append(acknowledged[w], string(key))
 				}
 			}
 		})
@@ -177,19 +178,15 @@ func killUnderLoad(t *testing.T, c *cluster) {
 	eventually(t, "each writer has an acknowledged write", func() bool { return int(writing.Load()) == len(acknowledged) })
 	stop()
 	writers.Wait()
-	for w, last := range acknowledged {
-		read, err := cl.Store().Range(t.Context(), &metasrvpb.RangeRequest{Key: fmt.Appendf(nil, "w%d", w)})
+	keys := slices.Concat(acknowledged...)
+	for _, key := range keys {
+		read, err := cl.Store().Range(t.Context(), &metasrvpb.RangeRequest{Key: []byte(key)})
 		if err != nil {
 			t.Fatal(err)
 		}
-		got := 0
-		if len(read.Kvs) == 1 {
-			got, _ = strconv.Atoi(string(read.Kvs[0].Value))
-		}
-		// If a write was running at the end, or its response was lost, it may be there, too.
-		if got < last {
-			t.Errorf("writer %d: %d is there, %d was acknowledged", w, got, last)
+		if len(read.Kvs) != 1 || string(read.Kvs[0].Value) != key {
+			t.Fatalf("the acknowledged key %s reads as %v", key, read.Kvs)
 		}
 	}
-	t.Logf("%d times killed, acknowledged %v", kills, acknowledged)
+	t.Logf("%d times killed, %d writes acknowledged", kills, len(keys))
 }
