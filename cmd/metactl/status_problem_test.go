@@ -192,6 +192,7 @@ func TestEachProblemHasARemedy(t *testing.T) {
 		"BackupOverdue", "CAExpires", "FailoverPaused", "HeartbeatsSlowedDown", "LeaderBehind", "LeaderUnreachable", "LeaseTooShortForLeaderChange",
 		"MemberListUnavailable", "MemberStarting", "NoLeader", "Quarantined", "RestoredTokensUnconfirmed", "SchedulerPaused", "StatesDiverged",
 		"StatsUnavailable", "TLSPreventsElection", "TablesOrphaned", "ZoneLossStopsFailover", "DatanodesOfOtherCluster", "PurgesBlocked", "StoreNotListed",
+		"ElectionPending",
 	}
 	examples := exampleProblems()
 	for _, name := range kindsOfProblems(t) {
