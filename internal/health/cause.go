@@ -139,18 +139,10 @@ func FrontendsDown(ids []string) Problem {
 // off, while the others work.
 func MemberCauses(self string, members []Member, silentSince map[string]time.Time) []Problem {
 	var silent []string
-	var voters, responding int
 	var lastMs int64
 	for _, m := range members {
-		since, isSilent := silentSince[m.ID]
-		if isSilent {
+		if since, isSilent := silentSince[m.ID]; isSilent {
 			silent, lastMs = append(silent, m.ID), max(lastMs, since.UnixMilli())
-		}
-		if m.Voter {
-			voters++
-		}
-		if m.Voter && !isSilent {
-			responding++
 		}
 	}
 	if len(silent) == 0 {
@@ -158,6 +150,7 @@ func MemberCauses(self string, members []Member, silentSince map[string]time.Tim
 	}
 	names := nameAll("member", silent, uint64(len(silent)))
 	text := fmt.Sprintf("member %s gets no response from %s", self, names)
+	voters, responding := countVoters(members, silentSince)
 	if majority := voters/2 + 1; responding < majority {
 		text = fmt.Sprintf("member %s can't reach a majority: it gets no response from %s. An election needs %d of the %d voters", self, names, majority, voters)
 	}
@@ -167,4 +160,25 @@ func MemberCauses(self string, members []Member, silentSince map[string]time.Tim
 		run("Start "+names+", unless already running", cmdStartMember).
 		inspect("If all members run, check the network of "+self+", and ask the others", "metactl status")
 	return []Problem{p}
+}
+
+// MajorityResponds reports whether a member is known to reach a majority of the voters. silentSince
+// is as for MemberCauses, and is nil until the member has checked the others.
+func MajorityResponds(members []Member, silentSince map[string]time.Time) bool {
+	voters, responding := countVoters(members, silentSince)
+	return silentSince != nil && 2*responding > voters
+}
+
+// countVoters returns the number of all voters, and of the voters that are not in silentSince.
+func countVoters(members []Member, silentSince map[string]time.Time) (voters, responding int) {
+	for _, m := range members {
+		if !m.Voter {
+			continue
+		}
+		voters++
+		if _, isSilent := silentSince[m.ID]; !isSilent {
+			responding++
+		}
+	}
+	return voters, responding
 }

@@ -51,11 +51,11 @@ func frontendCauses(statuses []heartbeat.NodeStatus) []health.Problem {
 	return []health.Problem{health.FrontendsDown(down)}
 }
 
-// memberCauses returns the members that don't respond to this member.
-func (m *Monitor) memberCauses() []health.Problem {
+// memberRoles returns the id of each member, and whether it votes.
+func (m *Monitor) memberRoles() []health.Member {
 	var members []health.Member
 	for _, other := range m.member.Members() {
 		members = append(members, health.Member{ID: other.Record.GetId(), Voter: other.Voter})
 	}
-	return health.MemberCauses(m.member.ID(), members, m.member.PeerStatus().SilentSince)
+	return members
 }

@@ -29,3 +29,41 @@ func TestPeerWithTLSFailureIsNotSilent(t *testing.T) {
 		}
 	}
 }
+
+// leaderlessMember is one of three voters.
+type leaderlessMember struct {
+	Member
+	silentSince map[string]time.Time
+}
+
+func (leaderlessMember) ID() string { return "a" }
+
+func (leaderlessMember) Members() []raftfsm.Member {
+	members := membersAt("a:1", "b:1", "c:1")
+	for i := range members {
+		members[i].Voter = true
+	}
+	return members
+}
+
+func (m leaderlessMember) PeerStatus() raftfsm.PeerStatus {
+	return raftfsm.PeerStatus{SilentSince: m.silentSince}
+}
+
+// A recovery can lose writes, so a member that reaches a majority must not suggest it.
+func TestRecoveryIsSuggestedOnlyWithoutAMajority(t *testing.T) {
+	for name, test := range map[string]struct {
+		silentSince map[string]time.Time
+		want        health.Problem
+	}{
+		"all respond":            {map[string]time.Time{}, health.ElectionPending()},
+		"one is silent":          {map[string]time.Time{"b": {}}, health.ElectionPending()},
+		"two are silent":         {map[string]time.Time{"b": {}, "c": {}}, health.NoLeader()},
+		"before the first check": {nil, health.NoLeader()},
+	} {
+		got := New(leaderlessMember{silentSince: test.silentSince}, Sources{}).followerCluster(&metasrvpb.StatusResponse{}).ProbeProblems
+		if len(got) != 1 || got[0].String() != test.want.String() {
+			t.Errorf("%s: got %v, want %v", name, got, test.want)
+		}
+	}
+}

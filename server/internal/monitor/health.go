@@ -152,8 +152,13 @@ func (m *Monitor) followerCluster(own *metasrvpb.StatusResponse) *health.Cluster
 	case own.GetWaitsFor() != "":
 		c.ProbeProblems = append(c.ProbeProblems, health.BootstrapPending(m.member.ID(), health.JoinWaitOf(own)))
 	default:
-		c.ProbeProblems = append(c.ProbeProblems, health.NoLeader())
-		c.Causes = m.memberCauses()
+		members, silentSince := m.memberRoles(), m.member.PeerStatus().SilentSince
+		problem := health.NoLeader()
+		if health.MajorityResponds(members, silentSince) {
+			problem = health.ElectionPending()
+		}
+		c.ProbeProblems = append(c.ProbeProblems, problem)
+		c.Causes = health.MemberCauses(m.member.ID(), members, silentSince)
 	}
 	return c
 }
