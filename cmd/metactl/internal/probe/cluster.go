@@ -237,7 +237,7 @@ func duplicateMemberProblems(results []Result) (faults []health.Problem) {
 }
 
 // findMembers returns the member list of the cluster that most endpoints belong to, or nil. It
-// prefers the leader's list. It uses at most half of ctx's remaining time, to leave time for
+// prefers the most current list. It uses at most half of ctx's remaining time, to leave time for
 // probing the members.
 func (p Prober) findMembers(ctx context.Context) (best *metasrvpb.ListMembersResponse) {
 	if end, limited := ctx.Deadline(); limited {
@@ -267,11 +267,20 @@ func (p Prober) findMembers(ctx context.Context) (best *metasrvpb.ListMembersRes
 		own, other := l.GetHeader(), best.GetHeader()
 		same := own.GetClusterId() == other.GetClusterId()
 		if best == nil || !same && weight(l) > weight(best) ||
-			same && own.GetClusterIncarnation() == other.GetClusterIncarnation() && isFromLeader(l) && !isFromLeader(best) {
+			same && own.GetClusterIncarnation() == other.GetClusterIncarnation() && supersedes(l, best) {
 			best = l
 		}
 	}
 	return best
+}
+
+// supersedes reports whether list is more current than other, which is of the same cluster. The
+// leader's list comes first, and then the list with the later configuration.
+func supersedes(list, other *metasrvpb.ListMembersResponse) bool {
+	if isFromLeader(list) != isFromLeader(other) {
+		return isFromLeader(list)
+	}
+	return list.GetConfigurationIndex() > other.GetConfigurationIndex()
 }
 
 // fetchMemberList fetches the member list from endpoint. It returns nil on error.

@@ -77,3 +77,24 @@ func TestWaitingSuccessorIsNoWrongAddress(t *testing.T) {
 		}
 	}
 }
+
+// A member that has missed a membership change must not decide what counts as a majority.
+func TestNewestMemberListIsPreferred(t *testing.T) {
+	list := func(index uint64, leads bool) *metasrvpb.ListMembersResponse {
+		return &metasrvpb.ListMembersResponse{
+			Header: &metasrvpb.ResponseHeader{Member: "m1"}, ConfigurationIndex: index, Members: []*metasrvpb.Member{{Id: "m1", Leader: leads}},
+		}
+	}
+	for name, test := range map[string]struct {
+		preferred, other *metasrvpb.ListMembersResponse
+	}{
+		"no leader":                 {list(9, false), list(3, false)},
+		"the leader's list":         {list(9, true), list(9, false)},
+		"an uncommitted change":     {list(3, true), list(9, false)},
+		"a leader that was deposed": {list(9, true), list(3, true)},
+	} {
+		if !supersedes(test.preferred, test.other) || supersedes(test.other, test.preferred) {
+			t.Errorf("%s: %v is not preferred to %v", name, test.preferred, test.other)
+		}
+	}
+}
