@@ -13,6 +13,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/metasrv/metasrv/internal/fsync"
 )
 
 const (
@@ -82,19 +84,11 @@ func (s *folderStore) makeFolder(dir string) error {
 	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	if err := syncFolder(parent); err != nil {
+	if err := fsync.Dir(parent); err != nil {
 		return err
 	}
 	s.durable.Store(dir, true)
 	return nil
-}
-
-func syncFolder(dir string) error {
-	f, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
 }
 
 // file returns the path of an object, or the error of ctx.
@@ -125,7 +119,7 @@ func (s *folderStore) Create(ctx context.Context, key string, data []byte) error
 		return linkErr
 	}
 	// An object that exists may be from a failed attempt of the caller, who then relies on it.
-	if err := syncFolder(filepath.Dir(file)); err != nil {
+	if err := fsync.Dir(filepath.Dir(file)); err != nil {
 		return err
 	}
 	if linkErr != nil {
@@ -204,7 +198,7 @@ func (s *folderStore) Delete(ctx context.Context, keys []string) error {
 		folders[filepath.Dir(file)] = true
 	}
 	for dir := range folders {
-		if err := syncFolder(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := fsync.Dir(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
