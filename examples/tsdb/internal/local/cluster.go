@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/examples/tsdb/internal/release"
 	"github.com/metasrv/metasrv/internal/localcluster"
 	"github.com/metasrv/metasrv/internal/ports"
 	"github.com/metasrv/metasrv/internal/proc"
@@ -261,6 +262,9 @@ func (c *Cluster) Leader(ctx context.Context) *Member {
 
 // CountLiveDatanodes returns how many datanodes are live according to metasrv. It returns 0 if
 // metasrv doesn't respond.
+//
+// A datanode of this release counts only with its abilities. If it registers before a new cluster
+// has raised its version, it has none until it registers again, and new tables avoid it meanwhile.
 func CountLiveDatanodes(ctx context.Context, cl *client.Client) int {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
@@ -270,7 +274,8 @@ func CountLiveDatanodes(ctx context.Context, cl *client.Client) int {
 	}
 	live := 0
 	for _, n := range nodes.GetNodes() {
-		if n.GetState() == metasrvpb.NodeState_NODE_STATE_LIVE {
+		registered := n.GetInfo().GetVersion() != release.Number || len(n.GetInfo().GetAbilities()) > 0
+		if registered && n.GetState() == metasrvpb.NodeState_NODE_STATE_LIVE {
 			live++
 		}
 	}
