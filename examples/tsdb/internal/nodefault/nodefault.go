@@ -87,18 +87,25 @@ func delaySyncs(delay string) func(Target) (func() error, error) {
 	return func(t Target) (func() error, error) { return t.trace("fsync,fdatasync", "delay_exit="+delay) }
 }
 
-// logFiles returns the files that get the writes of a region, or of all regions for 0.
-func (t Target) logFiles(region metasrv.RegionID) []string {
+// logFiles returns the files that get the writes of a region, or of all regions for 0. It returns
+// nil, which trace takes for all files, if the regions share one log, as in examples/kv. That log
+// begins a new file after each failure and each start.
+func (t Target) logFiles(region metasrv.RegionID) ([]string, error) {
+	if _, err := os.Stat(filepath.Join(t.Dir, "log")); err == nil {
+		return nil, nil
+	}
 	prefix := filepath.Join(t.Dir, "region-")
 	if region != 0 {
 		prefix += fmt.Sprintf("%d-%d-", region.Table(), region.Number())
 	}
-	files, _ := filepath.Glob(prefix + "*/log*") // fails only for a malformed pattern
-	databases, _ := filepath.Glob(prefix + "*.db")
-	for _, file := range databases {
-		files = append(files, file+"-wal")
+	files, _ := filepath.Glob(prefix + "*.db") // fails only for a malformed pattern
+	if len(files) == 0 {
+		return nil, ErrNoReplica
 	}
-	return files
+	for i := range files {
+		files[i] += "-wal"
+	}
+	return files, nil
 }
 
 // ErrNoReplica means that a fault needs a replica that the datanode doesn't have.
@@ -106,19 +113,19 @@ var ErrNoReplica = errors.New("the datanode has no such replica")
 
 func inRegionFile(calls, action string) func(Target) (func() error, error) {
 	return func(t Target) (func() error, error) {
-		files := t.logFiles(t.Region)
-		if len(files) == 0 {
-			return nil, ErrNoReplica
+		files, err := t.logFiles(t.Region)
+		if err != nil {
+			return nil, err
 		}
-		return t.trace(calls, action, files[0])
+		return t.trace(calls, action, files[:min(1, len(files))]...)
 	}
 }
 
 // crashAtEachWrite kills the process when it writes to a replica, and restarts it after 0.5 s.
 func crashAtEachWrite(t Target) (func() error, error) {
-	files := t.logFiles(0)
-	if len(files) == 0 {
-		return nil, ErrNoReplica
+	files, err := t.logFiles(0)
+	if err != nil {
+		return nil, err
 	}
 	arm := func() (func() error, error) {
 		t.ExpectCrash()

@@ -147,6 +147,9 @@ func (d *database) target() nodefault.Target {
 	route, err := client.NewRouteCache(d.client.Metasrv()).Get(d.t.Context(), frontend.TableName("t"))
 	d.check(err)
 	n, led := d.Datanodes[0], slices.IndexFunc(route.Regions, func(r client.Region) bool { return r.Leader.NodeID == 1 })
+	if led < 0 {
+		d.t.Fatalf("node 1 leads no region: %+v", route.Regions)
+	}
 	return nodefault.Target{
 		Datanode: n, Links: d.links, Name: "1", Peers: []string{"2", "3"}, Frontends: []string{"frontend"}, Region: route.Regions[led].ID,
 		Restart: func() { d.startNode(n) }, ExpectCrash: func() {},
