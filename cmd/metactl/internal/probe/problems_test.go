@@ -32,7 +32,7 @@ func TestVoterWithoutAddressIsNamed(t *testing.T) {
 	}
 }
 
-// A recovery can lose writes, so status suggests it only if too few voters are left for an election.
+// A recovery can lose writes, so status suggests it only if too few voters are left to elect.
 func TestRecoveryIsSuggestedOnlyWithoutAMajority(t *testing.T) {
 	members := []*metasrvpb.Member{{Id: "m1", Voter: true}, {Id: "m2", Voter: true}, {Id: "m3", Voter: true}, {Id: "m4"}}
 	running := func(i int) Result {
