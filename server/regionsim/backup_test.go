@@ -33,6 +33,7 @@ func (c *cluster) restore(backup *machine.View, outage time.Duration) {
 	time.Sleep(outage)
 	c.mu.Lock()
 	c.forgetSetBacks(false)
+	c.markUnopenedTables(backup)
 	longest := c.longestSetLease().Truncate(time.Second)
 	c.restored = time.Now()
 	for _, g := range c.regions {
@@ -69,8 +70,8 @@ func (f *fault) restoreBackup() {
 	f.mu.Unlock()
 	version := f.quorum.View().ClusterVersion()
 	f.restore(backup, f.upTo(10*time.Second))
-	// A rebuilt state begins at an earlier version, which real members raise by themselves.
-	if backup.Revision() == 0 && version == machine.EntryVersion {
+	// A backup or an empty state may have an earlier version, which the newest members raise.
+	if version == machine.EntryVersion {
 		f.raiseVersion()
 	}
 	<-f.leading

@@ -20,6 +20,7 @@ import (
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/memory"
+	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
 )
 
@@ -48,6 +49,8 @@ type sharedRegion struct {
 	replayed map[uint64]bool
 	// openedIn has the epochs in which a process has tried to open the region.
 	openedIn []uint64
+	// mayBeLost says that a restore need not bring the table back. See markUnopenedTables.
+	mayBeLost bool
 	// collectedIn is the highest epoch with a garbage collection.
 	collectedIn uint64
 	// last is when a client last got a response. longestGap is the longest time between two.
@@ -202,7 +205,7 @@ func (c *cluster) checkOpening(n *sharedNode, info shared.RegionInfo, writes []b
 	if slices.Contains(g.openedIn, info.Epoch) {
 		c.problem("region %s: node %d opens epoch %d, which was opened before", g.id, n.id, info.Epoch)
 	}
-	g.openedIn = append(g.openedIn, info.Epoch)
+	g.openedIn, g.mayBeLost = append(g.openedIn, info.Epoch), false
 	if errors.Is(err, objectlog.ErrDamaged) || errors.Is(err, objectlog.ErrNoCheckpoint) {
 		c.problem("region %s: node %d misses objects: %v", g.id, n.id, err)
 	}
@@ -249,13 +252,31 @@ func (c *cluster) purgeShared(id metasrv.TableID) error {
 	return err
 }
 
-// unwrittenShared returns the regions of the tables that were not dropped, whose clients have had
-// no response for the given time.
+// markUnopenedTables marks the tables that backup lacks, and of which no region was ever opened.
+// They have no rows, and the store may not know of their commit. c.mu is held.
+func (c *cluster) markUnopenedTables(backup state.View) {
+	opened := map[metasrv.TableID]bool{}
+	for _, g := range c.shared.regions {
+		opened[g.id.Table()] = opened[g.id.Table()] || len(g.openedIn) > 0
+	}
+	for _, g := range c.shared.regions {
+		g.mayBeLost = !opened[g.id.Table()] && !isPublic(backup, g.id.Table())
+	}
+}
+
+func isPublic(v state.View, table metasrv.TableID) bool {
+	return catalog.StateIn(catalog.TableValue(v, table)) == metasrvpb.TableState_TABLE_STATE_PUBLIC
+}
+
+// unwrittenShared returns the regions of the tables that must exist, whose clients have had no
+// response for the given time.
 func (c *cluster) unwrittenShared(d time.Duration) (regions []metasrv.RegionID) {
+	view := c.quorum.View()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, g := range c.shared.regions {
-		if !c.shared.dropped[g.id.Table()] && time.Since(g.last) > d {
+		gone := c.shared.dropped[g.id.Table()] || g.mayBeLost && !isPublic(view, g.id.Table())
+		if !gone && time.Since(g.last) > d {
 			regions = append(regions, g.id)
 		}
 	}

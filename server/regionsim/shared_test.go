@@ -443,6 +443,31 @@ func TestRestoreBringsSharedTablesBack(t *testing.T) {
 	}
 }
 
+// The owner stores the committed definition before it opens a region. So a table that a rebuild
+// can't find has no rows.
+func TestRebuildLosesOnlySharedTablesThatTookNoWrite(t *testing.T) {
+	runScenario(t, 0, defaults, func(t *testing.T, c *scenario) {
+		n := c.joinShared(1)[0]
+		c.sharedTable("written", 1)
+		n.cutOff(true) // so it doesn't learn of the next commit
+		unopened := must(c.createSharedTable(sharedTable("unopened", 1)))(c)[0]
+		time.Sleep(lease)
+		c.restoreFrom(machine.NewEmptyView(memory.ClusterID))
+		(&fault{cluster: c.cluster}).upgrade()
+		n.cutOff(false)
+		c.awaitSharedWrites()
+		c.confirm(false)
+		c.wantTables("written")
+		c.locked(func() {
+			if len(unopened.acknowledged) > 0 {
+				t.Errorf("the lost table has acknowledged %d writes", len(unopened.acknowledged))
+			}
+		})
+		c.sharedTable("unopened", 1)
+		c.wantTables("unopened", "written")
+	})
+}
+
 func TestRestoreKeepsTheNamesOfSharedTables(t *testing.T) {
 	runScenario(t, 0, defaults, func(t *testing.T, c *scenario) {
 		n := c.joinShared(1)[0]
