@@ -121,6 +121,26 @@ func TestOriginalAndCopyReportEachOther(t *testing.T) {
 	})
 }
 
+// A voter that has lost its data responds, but never votes. So it doesn't count towards a majority.
+func TestMembersWithoutTheirDataCountAsSilent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		c.leader()
+		time.Sleep(time.Second)
+		c.stop(1)
+		c.stop(2)
+		c.configure = func(_ int, cfg *Config) {
+			cfg.DataDir, cfg.InitialClusterState = disktest.MemoryDir(t), ClusterExisting
+		}
+		c.start(1)
+		c.start(2)
+		time.Sleep(3 * removalCheckInterval)
+		if got := c.nodes[0].PeerStatus().SilentSince; len(got) != 2 {
+			t.Errorf("the silent members are %v, want b and c", got)
+		}
+	})
+}
+
 func TestSilentMembersAreKnownWithoutALeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)

@@ -84,7 +84,7 @@ func (rc *removalDetector) check(ctx context.Context) error {
 				reported = append(reported, m.GetRaftAddr())
 			}
 		}
-		if s := peers[i]; s.ID != "" && rc.peers.isWrongMember(s, resp) { // also without a response
+		if s := peers[i]; s.ID != "" && !rc.isPresent(s, resp) {
 			silent[s.ID] = cmp.Or(wasSilent[s.ID], asked)
 		}
 		if s := peers[i]; resp != nil && s.ID != "" && rc.peers.isWrongMember(s, resp) {
@@ -102,6 +102,14 @@ func (rc *removalDetector) check(ctx context.Context) error {
 	rc.reportedAddrs.Store(&reported)
 	rc.silentSince.Store(&silent)
 	return nil
+}
+
+// isPresent reports whether resp, which may be nil, comes from the member that was asked, with
+// data of this incarnation of the cluster.
+func (rc *removalDetector) isPresent(asked Server, resp *peerpb.HistoryResponse) bool {
+	own := rc.self.identity()
+	hasData := resp.GetClusterId() == own.Cluster && resp.GetIncarnation() == own.Incarnation
+	return !rc.peers.isWrongMember(asked, resp) && (hasData || own.Cluster == 0)
 }
 
 // UnexpectedPeer describes an unexpected process that responds at a member's raft address.

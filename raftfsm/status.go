@@ -141,9 +141,9 @@ type PeerStatus struct {
 	ReportedAddrs []string
 	// TLSFailures are the members that this member can't talk to because of TLS.
 	TLSFailures []TLSFailure
-	// SilentSince maps the id of each member that doesn't respond to the time of the first failed
-	// check. It needs no metasrv leader. The map is nil until the first check, and must not be
-	// modified.
+	// SilentSince maps the id of each member that doesn't respond, or that has lost its data, to
+	// the time of the first failed check. It needs no metasrv leader. The map is nil until the
+	// first check, and must not be modified.
 	SilentSince map[string]time.Time
 }
 
