@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/client"
-	"github.com/metasrv/metasrv/examples/tsdb/internal/release"
 	"github.com/metasrv/metasrv/internal/localcluster"
 	"github.com/metasrv/metasrv/internal/ports"
 	"github.com/metasrv/metasrv/internal/proc"
@@ -260,6 +259,9 @@ func (c *Cluster) Leader(ctx context.Context) *Member {
 	return nil
 }
 
+// versionWithoutAbilities is the version that the datanodes of all releases up to 0.3.0 report.
+const versionWithoutAbilities = "0.1.0"
+
 // CountLiveDatanodes returns how many datanodes are live according to metasrv. It returns 0 if
 // metasrv doesn't respond.
 //
@@ -274,7 +276,7 @@ func CountLiveDatanodes(ctx context.Context, cl *client.Client) int {
 	}
 	live := 0
 	for _, n := range nodes.GetNodes() {
-		registered := n.GetInfo().GetVersion() != release.Number || len(n.GetInfo().GetAbilities()) > 0
+		registered := n.GetInfo().GetVersion() == versionWithoutAbilities || len(n.GetInfo().GetAbilities()) > 0
 		if registered && n.GetState() == metasrvpb.NodeState_NODE_STATE_LIVE {
 			live++
 		}
