@@ -90,7 +90,7 @@ func TestNewestMemberListIsPreferred(t *testing.T) {
 	}{
 		"no leader":                 {list(9, false), list(3, false)},
 		"the leader's list":         {list(9, true), list(9, false)},
-		"an uncommitted change":     {list(3, true), list(9, false)},
+		"the leader's older list":   {list(3, true), list(9, false)},
 		"a leader that was deposed": {list(9, true), list(3, true)},
 	} {
 		if !supersedes(test.preferred, test.other) || supersedes(test.other, test.preferred) {
