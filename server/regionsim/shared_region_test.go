@@ -257,7 +257,8 @@ func (c *cluster) purgeShared(id metasrv.TableID) error {
 func (c *cluster) markUnopenedTables(backup state.View) {
 	opened := map[metasrv.TableID]bool{}
 	for _, g := range c.shared.regions {
-		opened[g.id.Table()] = opened[g.id.Table()] || len(g.openedIn) > 0
+		// openedIn lacks an opening from before the reply to the commit.
+		opened[g.id.Table()] = opened[g.id.Table()] || len(g.openedIn)+len(g.acknowledged) > 0
 	}
 	for _, g := range c.shared.regions {
 		g.mayBeLost = !opened[g.id.Table()] && !isPublic(backup, g.id.Table())
@@ -275,8 +276,8 @@ func (c *cluster) unwrittenShared(d time.Duration) (regions []metasrv.RegionID) 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, g := range c.shared.regions {
-		gone := c.shared.dropped[g.id.Table()] || g.mayBeLost && !isPublic(view, g.id.Table())
-		if !gone && time.Since(g.last) > d {
+		lost := g.mayBeLost && len(g.acknowledged) == 0 && !isPublic(view, g.id.Table())
+		if !lost && !c.shared.dropped[g.id.Table()] && time.Since(g.last) > d {
 			regions = append(regions, g.id)
 		}
 	}

@@ -443,29 +443,38 @@ func TestRestoreBringsSharedTablesBack(t *testing.T) {
 	}
 }
 
-// The owner stores the committed definition before it opens a region. So a table that a rebuild
-// can't find has no rows.
-func TestRebuildLosesOnlySharedTablesThatTookNoWrite(t *testing.T) {
-	runScenario(t, 0, defaults, func(t *testing.T, c *scenario) {
-		n := c.joinShared(1)[0]
-		c.sharedTable("written", 1)
-		n.cutOff(true) // so it doesn't learn of the next commit
-		unopened := must(c.createSharedTable(sharedTable("unopened", 1)))(c)[0]
-		time.Sleep(lease)
-		c.restoreFrom(machine.NewEmptyView(memory.ClusterID))
-		(&fault{cluster: c.cluster}).upgrade()
-		n.cutOff(false)
-		c.awaitSharedWrites()
-		c.confirm(false)
-		c.wantTables("written")
-		c.locked(func() {
-			if len(unopened.acknowledged) > 0 {
-				t.Errorf("the lost table has acknowledged %d writes", len(unopened.acknowledged))
-			}
+// The owner stores the committed definition before it opens a region. So a table that a restore
+// can't find has taken no write.
+func TestRestoreLosesOnlySharedTablesThatTookNoWrite(t *testing.T) {
+	for _, from := range []string{"no backup", "a backup without the table", "a backup during its creation"} {
+		t.Run(from, func(t *testing.T) {
+			runScenario(t, 0, defaults, func(t *testing.T, c *scenario) {
+				n := c.joinShared(1)[0]
+				backups := map[string]*machine.View{"no backup": machine.NewEmptyView(memory.ClusterID), "a backup without the table": c.backUp()}
+				c.sharedTable("written", 1)
+				n.cutOff(true) // so it doesn't learn of the next commit
+				atCreation := c.backUpAtCreation()
+				unopened := must(c.createSharedTable(sharedTable("unopened", 1)))(c)[0]
+				backups["a backup during its creation"] = atCreation()
+				c.quorum.executed.Store(nil)
+				time.Sleep(lease)
+
+				c.restoreFrom(backups[from])
+				(&fault{cluster: c.cluster}).upgrade()
+				n.cutOff(false)
+				c.awaitSharedWrites()
+				c.confirm(false)
+				c.wantTables("written")
+				c.locked(func() {
+					if len(unopened.acknowledged) > 0 {
+						t.Errorf("the lost table has acknowledged %d writes", len(unopened.acknowledged))
+					}
+				})
+				c.sharedTable("unopened", 1)
+				c.wantTables("unopened", "written")
+			})
 		})
-		c.sharedTable("unopened", 1)
-		c.wantTables("unopened", "written")
-	})
+	}
 }
 
 func TestRestoreKeepsTheNamesOfSharedTables(t *testing.T) {
