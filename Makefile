@@ -62,7 +62,7 @@ SOURCE = $(shell git log -1 --format='-X $(CLI).builtFrom=%H -X $(CLI).builtOn=%
 EXAMPLE_SOURCE = $(shell git log -1 --format='-X main.builtFrom=%h -X main.builtOn=%cs' 2>/dev/null)
 
 .PHONY: build
-build: ## Build bin/metasrv, bin/metactl and bin/tsdb
+build: ## Build bin/metasrv, bin/metactl, bin/tsdb and the programs that drive tsdb
 	$(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/...
 	cd examples/tsdb && $(GO) build -ldflags "$(EXAMPLE_SOURCE)" -o $(BIN)/ ./cmd/... ./demo ./chaos ./platform ./balance
 
