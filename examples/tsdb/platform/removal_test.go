@@ -18,7 +18,6 @@ import (
 	"github.com/metasrv/metasrv/certs/certstest"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/clienttest"
-	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/memnet"
 	"github.com/metasrv/metasrv/server"
@@ -109,7 +108,10 @@ func removalIsDelivered(t *testing.T) {
 			}
 		})
 		if id == 0 {
-			eventually(t, "the first datanode is live", func() bool { return local.CountLiveDatanodes(ctx, c) == 1 && d.Incarnation() != 0 })
+			eventually(t, "the first datanode is live", func() bool {
+				resp, _ := c.Cluster().GetNode(ctx, &metasrvpb.GetNodeRequest{NodeId: 1})
+				return resp.GetNode().GetState() == metasrvpb.NodeState_NODE_STATE_LIVE && d.Incarnation() != 0
+			})
 			d.createTable(ctx, t, c)
 		}
 	}
