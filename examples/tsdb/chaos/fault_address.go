@@ -80,6 +80,7 @@ var memberAddressFaults = []fault{
 		}
 		loadgen.Sleep(ctx, stale)
 		route(members)
+		f.reconnectOldNodes()
 		return fmt.Sprintf("the address of each member led to another one for %s", stale)
 	}},
 }

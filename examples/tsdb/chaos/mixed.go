@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
@@ -43,6 +44,27 @@ func (c *chaosRun) useOldNodes() {
 	}
 	for _, f := range c.cluster.Frontends {
 		f.ReleaseBinary = c.oldFrontends
+	}
+}
+
+// reconnectOldNodes resets the connections of the nodes of 0.2.0 and earlier, after the addresses
+// of the members have led to each other. Such a node keeps a connection to the wrong member, and
+// follows its redirect to the same address for ever. The reset stands for the restart that
+// docs/upgrading.md asks of the operator.
+func (c *chaosRun) reconnectOldNodes() {
+	if !c.hasOldDatanodes() && !c.hasOldFrontends() {
+		return
+	}
+	time.Sleep(time.Second) // a proxy may still be opening a connection to the wrong member
+	if c.hasOldDatanodes() {
+		for _, d := range c.cluster.Datanodes {
+			c.links.ResetConnections(datanodeName(d))
+		}
+	}
+	if c.hasOldFrontends() {
+		for _, f := range c.cluster.Frontends {
+			c.links.ResetConnections(frontendName(f))
+		}
 	}
 }
 
