@@ -47,10 +47,9 @@ func (c *chaosRun) useOldNodes() {
 	}
 }
 
-// reconnectOldNodes resets the connections of the nodes of 0.2.0 and earlier, after the addresses
-// of the members have led to each other. Such a node keeps a connection to the wrong member, and
-// follows its redirect to the same address for ever. The reset stands for the restart that
-// docs/upgrading.md asks of the operator.
+// reconnectOldNodes resets all connections of the nodes that run 0.2.0 or earlier. These nodes
+// don't redial, so an address swap between members can leave them in a redirect loop with a
+// follower. The reset replaces the restart that docs/upgrading.md recommends.
 func (c *chaosRun) reconnectOldNodes() {
 	if !c.hasOldDatanodes() && !c.hasOldFrontends() {
 		return
