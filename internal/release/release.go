@@ -3,4 +3,4 @@ package release
 
 // Number is the release of this source code. Between releases, it is the next number with "-dev".
 // The Makefile and tools/release read this line.
-const Number = "0.4.0-dev"
+const Number = "0.5.0-dev"

@@ -1,7 +1,7 @@
 // Command release tags a commit as a release of both modules, metasrv and the example database
 // tsdb:
 //
-//	make release VERSION=v0.4.0
+//	make release VERSION=v0.5.0
 //
 // The example's go.mod has a replace directive for metasrv, which go install rejects. So the
 // example's tag points to an extra commit, on no branch, whose go.mod requires the released
@@ -33,7 +33,7 @@ func main() {
 // run creates the release tags for HEAD of the current repository.
 func run(ctx context.Context, args []string, out io.Writer) error {
 	if len(args) != 1 || semver.Canonical(args[0]) != args[0] || semver.Major(args[0]) > "v1" {
-		return errors.New("name the version, such as v0.4.0")
+		return errors.New("name the version, such as v0.5.0")
 	}
 	version, repo := args[0], repository{dir: "."}
 	top, err := repo.git(ctx, "rev-parse", "--show-toplevel")

@@ -37,7 +37,7 @@ func All() []Release { return all() }
 func Latest() Release { return all()[len(all())-1] }
 
 var all = sync.OnceValue(func() []Release {
-	return []Release{load("e0c9e57", 2), load("254450c", 3), load("04c172bf", 4)}
+	return []Release{load("e0c9e57", 2), load("254450c", 3), load("04c172bf", 4), load("1e2c449e", 5)}
 })
 
 func load(commit string, version uint32) Release {

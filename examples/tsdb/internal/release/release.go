@@ -2,4 +2,4 @@
 package release
 
 // Number is the release of this source code. It equals the release number of metasrv.
-const Number = "0.4.0-dev"
+const Number = "0.5.0-dev"
