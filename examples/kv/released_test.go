@@ -1,144 +1,72 @@
 package main
 
 import (
-	"archive/zip"
 	"context"
-	"errors"
 	"fmt"
-	"log/slog"
-	"os"
-	"path/filepath"
-	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
-	"time"
 
-	"github.com/google/go-cmp/cmp"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/datanode/replicated"
 	"github.com/metasrv/metasrv/client/frontend"
-	"github.com/metasrv/metasrv/internal/devtools/membertest"
+	"github.com/metasrv/metasrv/internal/devtools/kitfolders"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/memnet"
 )
 
-const (
-	fixture = "testdata/04c172bf"
-	// memberAddr and the other addresses are those of testdata/record.sh, in a simulated network.
-	memberAddr = "127.0.0.1:11004"
-)
-
 // A cluster starts from the data folders of a release, with all replicas, keys and write ids.
 // testdata/record.sh says how the folders were made.
 func TestFoldersOfARelease(t *testing.T) {
-	dir := t.TempDir()
-	archive, err := zip.OpenReader(fixture + ".zip")
-	must(t, err)
-	must(t, errors.Join(os.CopyFS(dir, archive), archive.Close()))
-	wantReports, err := os.ReadFile(fixture + ".txt")
-	must(t, err)
+	// The values of a table begin with these words, for ten keys each.
+	merged := []string{"", "first", "split", "merged", "restarted", "restarted"}
+	halves := []string{"before", "before", "after", "after"}
+	for _, release := range []struct {
+		commit string
+		tables map[string][]string
+		// The id of the write of key12 is in a snapshot, and the id for key59 is in a log.
+		writeIDs map[string]string
+	}{
+		{"04c172bf", map[string][]string{"t": merged}, map[string]string{"key12": "XKO5DLDIV6LAHKNGZDJTRYVLK2", "key59": "HA6XXCPKLOR4IUWU5YUVNB3LET"}},
+		{"1e2c449e", map[string][]string{"t": merged, "halves": halves}, map[string]string{"key12": "KUW74VWYTCNI74VSYBC2RO47KJ", "key59": "V4QTNSGHXCPEY5UKI2QOZO7MMY"}},
+	} {
+		t.Run(release.commit, func(t *testing.T) {
+			dir := kitfolders.Unpack(t, "testdata/"+release.commit+".zip")
+			synctest.Test(t, func(t *testing.T) {
+				host := new(memnet.Net).Host(memberAddr)
+				startMember(t, host, dir)
+				reports := ""
+				for id := range metasrv.NodeID(3) {
+					reports += startDatanode(t, host, dir, id+1)
+				}
+				kitfolders.CheckText(t, "testdata/"+release.commit+".txt", reports)
 
-	synctest.Test(t, func(t *testing.T) {
-		host := new(memnet.Net).Host(memberAddr)
-		startMember(t, host, dir)
-		// The first reports show the folders before metasrv can repair a replica.
-		reports := startDatanode(t, host, dir, 1) + startDatanode(t, host, dir, 2) + startDatanode(t, host, dir, 3)
-		if diff := cmp.Diff(string(wantReports), reports); diff != "" {
-			t.Fatalf("the reports differ from %s.txt (-want +got):\n%s", fixture, diff)
-		}
-
-		db, err := replicated.NewClient(client.Config{Endpoints: []string{memberAddr}, DialOptions: dialOptions(host)}, dialOptions(host)...)
-		must(t, err)
-		defer func() { must(t, db.Close()) }()
-		retryWrite(t, host, db, "key12", "XKO5DLDIV6LAHKNGZDJTRYVLK2") // the id is in a snapshot
-		retryWrite(t, host, db, "key59", "HA6XXCPKLOR4IUWU5YUVNB3LET") // the id is in a log
-		for i := range 60 {
-			want := []string{"", "first", "split", "merged", "restarted", "restarted"}[i/10]
-			if want != "" {
-				want += fmt.Sprint(i)
-			}
-			if got, err := db.Read(t.Context(), "t", fmt.Sprint("key", i), nil); err != nil || string(got) != want {
-				t.Errorf("key%d: got %q, %v, want %q", i, got, err, want)
-			}
-		}
-	})
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
+				db := connect(t, host)
+				for key, id := range release.writeIDs {
+					retryWrite(t, host, db, key, id)
+				}
+				for table, words := range release.tables {
+					checkValues(t, db, table, words)
+				}
+			})
+		})
 	}
 }
 
-func dialOptions(host *memnet.Host) []grpc.DialOption {
-	return []grpc.DialOption{grpc.WithContextDialer(host.Dial), grpc.WithTransportCredentials(insecure.NewCredentials())}
-}
-
-func startMember(t *testing.T, host *memnet.Host, dir string) {
-	cfg := membertest.Config(t, host, "127.0.0.1")
-	cfg.NodeID, cfg.DataDir, cfg.Logger = "m", filepath.Join(dir, "member"), slog.New(slog.NewTextHandler(t.Output(), nil))
-	cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = memberAddr, "127.0.0.1:11005", "127.0.0.1:11006"
-	membertest.Start(t, cfg)
-}
-
-// startDatanode runs a datanode until the test ends, and returns its first report.
-func startDatanode(t *testing.T, host *memnet.Host, dir string, id metasrv.NodeID) (report string) {
-	addr := fmt.Sprintf("127.0.0.1:1100%d", id)
-	listener, err := host.Listen(addr)
-	must(t, err)
-	began, reports := time.Now(), make(chan string, 1)
-	cfg := replicated.Config{Listener: listener, DialOptions: dialOptions(host)}
-	cfg.ID, cfg.Addr, cfg.Dir = id, addr, filepath.Join(dir, fmt.Sprintf("node%d", id))
-	cfg.Logger = slog.New(slog.NewTextHandler(t.Output(), nil))
-	cfg.Keeper = client.NewRegionKeeperWithClock(func() time.Duration { return time.Since(began) })
-	cfg.Metasrv = client.Config{Endpoints: []string{memberAddr}, DialOptions: append(dialOptions(host), grpc.WithChainStreamInterceptor(
-		func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption) (grpc.ClientStream, error) {
-			stream, err := open(ctx, desc, conn, method, options...)
-			return reportRecorder{stream, reports}, err
-		}))}
-	var running sync.WaitGroup
-	t.Cleanup(running.Wait)
-	running.Go(func() {
-		if err := replicated.Run(t.Context(), cfg, newStore); err != nil {
-			t.Errorf("node %d: %v", id, err)
+// checkValues expects that key i has the value words[i/10] followed by i. An empty word stands for
+// deleted keys.
+func checkValues(t *testing.T, db *replicated.Client, table string, words []string) {
+	for i := range 10 * len(words) {
+		want := words[i/10]
+		if want != "" {
+			want += fmt.Sprint(i)
 		}
-	})
-	select {
-	case report = <-reports:
-	case <-time.After(time.Minute):
-		t.Fatalf("node %d has sent no report", id)
-	}
-	return report
-}
-
-// reportRecorder offers each full report of a heartbeat stream to a channel, as text.
-type reportRecorder struct {
-	grpc.ClientStream
-	reports chan<- string
-}
-
-func (r reportRecorder) SendMsg(m any) error {
-	if beat, _ := m.(*metasrvpb.HeartbeatRequest); beat.GetFullReport() {
-		var b strings.Builder
-		fmt.Fprintf(&b, "node %d storage %s\n", beat.GetPeer().GetId(), beat.GetNode().GetStorageUuid())
-		for _, s := range beat.GetRegionStats() {
-			fmt.Fprintf(&b, "  table %s region %s replica %d %s demoted %t epoch %d conf %d end %d/%d\n",
-				s.GetTableName().GetTableName(), metasrv.RegionID(s.GetRegionId()), s.GetReplicaId(), s.GetRole(), s.GetDemoted(),
-				s.GetLeaderEpoch(), s.GetConfVersion(), s.GetLogEpoch(), s.GetLogSequence())
-		}
-		select {
-		case r.reports <- b.String():
-		default:
+		if got, err := db.Read(t.Context(), table, fmt.Sprint("key", i), nil); err != nil || string(got) != want {
+			t.Errorf("key%d of table %s: got %q, %v, want %q", i, table, got, err, want)
 		}
 	}
-	return r.ClientStream.SendMsg(m)
 }
 
 // retryWrite sends another value under the id of a recorded write. It must have no effect.

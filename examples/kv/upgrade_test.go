@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/replicated"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -39,7 +38,8 @@ func TestCreateOmitsTheMinimumOnlyDuringAnUpgrade(t *testing.T) {
 			metasrv.ErrClusterVersion:   nil,
 			metasrv.ErrTooFewDatanodes:  metasrv.ErrTooFewDatanodes,
 		} {
-			cfg := client.Config{Endpoints: []string{memberAddr}, DialOptions: append(dialOptions(host), refuseMinInSync(refusal))}
+			cfg := clientConfig(host)
+			cfg.DialOptions = append(cfg.DialOptions, refuseMinInSync(refusal))
 			db, err := replicated.NewClient(cfg, dialOptions(host)...)
 			must(t, err)
 			if err := request(t.Context(), db, 0, []string{"create", refusal.Reason}); !errors.Is(err, want) {

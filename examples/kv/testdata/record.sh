@@ -4,8 +4,8 @@
 # Writes the data folders of a member and three datanodes to the zip file ARCHIVE. The folder
 # PROGRAMS has metasrv, metactl and kv of a release. It needs python3, and the ports 11001 to 11006.
 #
-# This script made 04c172bf.zip with the programs of that commit. 04c172bf.txt has what the
-# datanodes of that commit report from these folders. Both files never change.
+# COMMIT.zip was made with the programs of that commit, and COMMIT.txt has what its datanodes report
+# from these folders. These files never change. 04c172bf.zip lacks the table halves.
 set -euo pipefail
 bin=$(realpath "$1") archive=$(realpath "$2") tmp=$(mktemp -d)
 trap 'kill -9 $(jobs -p) 2>/dev/null || true; rm -rf "$tmp"' EXIT
@@ -41,6 +41,13 @@ metactl status --wait 1m
 put 40 59 restarted
 put 0 9 ''
 
+# The datanodes crash soon after a split.
+kv create halves
+for i in {0..29}; do kv put halves "key$i" "before$i"; done
+metactl region split 1025/0 --wait
+for i in {20..39}; do kv put halves "key$i" "after$i"; done
+
 kill $member_pid && wait $member_pid
 kill -9 "${nodes[@]}" && wait
+rm -f node?/RESERVE # 64 MiB of zeros, which a datanode creates again
 python3 -m zipfile -c "$archive" member node1 node2 node3

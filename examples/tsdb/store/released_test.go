@@ -26,7 +26,12 @@ import (
 // rows of each replica. testdata/record.sh says how the folders were made.
 func TestFoldersOfARelease(t *testing.T) {
 	t.Parallel()
-	const fixture = "testdata/04c172bf"
+	for _, commit := range []string{"04c172bf", "1e2c449e"} {
+		t.Run(commit, func(t *testing.T) { checkFolders(t, "testdata/"+commit) })
+	}
+}
+
+func checkFolders(t *testing.T, fixture string) {
 	dir := t.TempDir()
 	archive, err := zip.OpenReader(fixture + ".zip")
 	if err == nil {

@@ -4,8 +4,8 @@
 # Writes the data folders of two datanodes to the zip file ARCHIVE. The folder PROGRAMS has metasrv,
 # metactl and tsdb of a release. It needs curl, mariadb, python3, and the ports 11011 to 11016.
 #
-# This script made 04c172bf.zip with the programs of that commit. 04c172bf.txt lists the content of
-# these folders. Both files never change.
+# COMMIT.zip was made with the programs of that commit, and COMMIT.txt lists the content of these
+# folders. These files never change. 04c172bf.zip lacks the table series.
 set -euo pipefail
 bin=$(realpath "$1") archive=$(realpath "$2") tmp=$(mktemp -d)
 trap 'kill -9 $(jobs -p) 2>/dev/null || true; rm -rf "$tmp"' EXIT
@@ -42,6 +42,11 @@ sql "CREATE TABLE altered (host VARCHAR(64), ts DATETIME(6), busy DOUBLE, nice D
   ALTER TABLE altered DROP COLUMN nice, ADD COLUMN zone VARCHAR(64) PRIMARY KEY"
 point 'points,host=a used=5i 1767225600'
 
+# A series with two chunks and a late row, and a batch whose columns are mostly NULL.
+for i in {1..22}; do point "series,host=a used=$i $((1767225600 + 10 * i))"; done
+point 'series,host=a used=0.5,note="late" 1767225615'
+point "$(for i in {1..8}; do echo "series,host=b$i field$i=$i 1767225600"; done)"
+
 # The restart begins new epochs.
 kill "${nodes[1]}" && wait "${nodes[1]}"
 start 1
@@ -52,4 +57,5 @@ point 'points,host=a free=2.5 1767225600'
 # Node 1 crashes with the last rows in SQLite's write-ahead logs. Node 2 stops cleanly.
 kill -9 $member_pid "${nodes[1]}"
 kill "${nodes[2]}" && wait "${nodes[2]}"
+rm -f node?/RESERVE # 64 MiB of zeros, which a datanode creates again
 python3 -m zipfile -c "$archive" node1 node2
