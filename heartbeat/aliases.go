@@ -116,6 +116,9 @@ type ReportLookup = reconcile.ReportLookup
 // rows elsewhere (rule 30). The state can't prove that, because disks may have been rolled back.
 type EvidenceRules = reconcile.EvidenceRules
 
+// ForkRules are EvidenceRules whose drops name the forks of their regions.
+type ForkRules = reconcile.ForkRules
+
 // LastCopy describes a replaced replica that is kept. Region is 0 for none.
 type LastCopy = reconcile.LastCopy
 

@@ -32,6 +32,17 @@ func forksOf(v state.View, id metasrv.RegionID) []*metasrvpb.Fork {
 	return record.Forks
 }
 
+var _ heartbeat.ForkRules = Rules{}
+
+// NewestForkEpoch implements heartbeat.ForkRules.
+func (Rules) NewestForkEpoch(v state.View, region metasrv.RegionID) uint64 {
+	forks := forksOf(v, region)
+	if len(forks) == 0 {
+		return 0
+	}
+	return forks[len(forks)-1].LeaderEpoch
+}
+
 // addFork records the newest fork of a region, and ignores an older one.
 func addFork(tx state.Tx, id metasrv.RegionID, fork *metasrvpb.Fork) {
 	forks := forksOf(tx, id)

@@ -44,12 +44,29 @@ func (l *leadership) verifyByComparison() {
 	if l.isVerified() || l.pendingChange.GetFork() != nil { // the log must still end at the requested fork
 		return
 	}
+	if l.mayHaveMissedRemoval() {
+		return
+	}
 	for _, f := range l.followers {
 		if !f.compared {
 			return
 		}
 	}
 	l.markVerified()
+}
+
+// mayHaveMissedRemoval reports whether a replica may have left the region since the disk was
+// written. That replica's log may be longer, and the leader can't compare it. l.mu is held.
+func (l *leadership) mayHaveMissedRemoval() bool {
+	start := l.region.atStart
+	for _, r := range start.Config.GetReplicas() {
+		if replicaIn(l.config, r.GetReplicaId()) == nil {
+			return true
+		}
+	}
+	// Each change raises conf_version by one. A replica needs two changes to join and to leave, and
+	// neither raises the epoch.
+	return l.config.GetConfVersion()-start.ConfVersion >= l.epoch-start.Epoch+2
 }
 
 // planFork returns the fork to ask for with the given in-sync set, or nil. It waits for the

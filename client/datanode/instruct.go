@@ -61,9 +61,7 @@ func (m *Manager) HandleQueuedInstruction(instruction *metasrvpb.Instruction) {
 	if config == nil || config.GetLeaderReplicaId() != promote.GetReplicaId() {
 		return
 	}
-	m.mu.Lock()
-	g := m.regions[metasrv.RegionID(config.GetRegionId())]
-	m.mu.Unlock()
+	g := m.existingRegion(metasrv.RegionID(config.GetRegionId()))
 	if g == nil {
 		return
 	}

@@ -147,14 +147,23 @@ func (m *Manager) spawn(fn func()) {
 
 // region returns the volatile state of a region, and creates it if needed.
 func (m *Manager) region(id metasrv.RegionID) *region {
+	if g := m.existingRegion(id); g != nil {
+		return g
+	}
+	stored := m.state(id) // without m.mu, because it calls the Store
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	g := m.regions[id]
-	if g == nil {
-		g = &region{m: m, id: id, storage: semaphore.NewWeighted(1)}
-		m.regions[id] = g
+	if m.regions[id] == nil {
+		m.regions[id] = &region{m: m, id: id, atStart: stored.Assignment, storage: semaphore.NewWeighted(1)}
 	}
-	return g
+	return m.regions[id]
+}
+
+// existingRegion is like region, but returns nil if the region has no volatile state yet.
+func (m *Manager) existingRegion(id metasrv.RegionID) *region {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.regions[id]
 }
 
 // withStorage calls fn while nothing else changes the replica of a region. state.ID is 0 if there

@@ -181,8 +181,31 @@ func (f *fault) oldDisksAfterMove() {
 	}, func(table uint64, images map[*datanode]*disk) {
 		f.leading <- struct{}{}
 		defer func() { <-f.leading }()
+		if !f.recordsForks() {
+			f.excuseUnevenImages(table, images)
+		}
 		f.rollBackUnseen(table, images)
 	})
+}
+
+// excuseUnevenImages allows the deletion of the rows that only some of the table's images have.
+// The region goes on from a shorter log, and without a fork, a longer one is dropped unsaved.
+func (c *cluster) excuseUnevenImages(table uint64, images map[*datanode]*disk) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	replicas, copies := 0, map[row]int{}
+	for _, image := range images {
+		for _, r := range image.replicas {
+			if tableOf(r.region) != table {
+				continue
+			}
+			replicas++
+			for _, stored := range rowsIn(r.region, r.log) {
+				copies[stored]++
+			}
+		}
+	}
+	maps.DeleteFunc(c.deletionsOf(table).storedAt, func(r row, _ time.Time) bool { return copies[r] < replicas })
 }
 
 // oldDisksAfter runs a procedure on a new table, and then passes earlier images to rollBack.
@@ -213,13 +236,19 @@ func (f *fault) oldDisksAfter(
 	f.purgeLater(name, table)
 }
 
+// recordsForks reports whether the cluster version and all datanodes support forks. Without them,
+// nothing saves the writes that a leader on an unrecognized image lacks.
+func (c *cluster) recordsForks() bool {
+	c.mu.Lock()
+	released := slices.ContainsFunc(c.nodes, func(n *datanode) bool { return n.oldRelease })
+	c.mu.Unlock()
+	return !released && c.quorum.View().ClusterVersion() >= watermark.MinVersion
+}
+
 // unseenOldDisk starts one replica of a new table on an image that nobody can recognize. The other
 // replicas return later.
 func (f *fault) unseenOldDisk() {
-	f.mu.Lock()
-	released := slices.ContainsFunc(f.nodes, func(n *datanode) bool { return n.oldRelease })
-	f.mu.Unlock()
-	if released || f.quorum.View().ClusterVersion() < watermark.MinVersion {
+	if !f.recordsForks() {
 		return // the releases lose these rows
 	}
 	name := fmt.Sprint("old", f.random.Uint32())

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/internal/devtools/suite"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
@@ -267,5 +268,60 @@ func TestRollbackFoldersBlockADrainAndARemoval(t *testing.T) {
 			c.t.Error("the drain has ended while the node had its folder")
 		}
 		c.run(removeNode(newer.id, false, false))
+	})
+}
+
+// stopOnImagesFromAMove moves a replica, and stops all nodes on images from the middle of the move,
+// which nobody can recognize. Only the source has the last second of writes. A replica that doesn't
+// report keeps the low watermark below all images.
+func (c *scenario) stopOnImagesFromAMove(region uint64, source, mute *datanode) (others []*datanode) {
+	target := c.join()
+	mute.change(func() { mute.collectFails = true })
+	id, resume := c.stopAfter(metasrvpb.ProcedureStep_PROCEDURE_STEP_CATCH_UP, migrate(region, source.id, target.id))
+	c.eventually("the target is in sync", func() bool { return c.inSync(region, target) })
+	images := c.images()
+	time.Sleep(time.Second)
+	images[source] = source.backup()
+	resume()
+	c.wantEndState(id, done)
+
+	c.deleteWatermarks(c.nodes...)
+	defer c.stopMetasrv()()
+	stopped := c.stopOnImages(tableOf(region), images)
+	mute.change(func() { mute.collectFails = false })
+	return slices.DeleteFunc(stopped, func(n *datanode) bool { return n == source })
+}
+
+// The remaining replicas agree with each other, but their leader can't compare the removed one.
+func TestWritesOnTheSourceOfAMoveAreSaved(t *testing.T) {
+	for i, role := range []string{"leader", "follower"} {
+		t.Run(role, func(t *testing.T) {
+			runScenario(t, 3, noRepairs, func(_ *testing.T, c *scenario) {
+				region := c.table("t", 1, 3)[0]
+				leader, followers, _ := c.roles(region)
+				source := []*datanode{leader, followers[0]}[i]
+				for _, n := range c.stopOnImagesFromAMove(region, source, followers[1]) {
+					n.start()
+				}
+				time.Sleep(20 * time.Second)
+				c.wantDropped(region, source, 1)
+			})
+		})
+	}
+}
+
+func TestWaitingDropLearnsOfALaterFork(t *testing.T) {
+	runScenario(t, 3, noRepairs, func(_ *testing.T, c *scenario) {
+		region := c.table("t", 1, 3)[0]
+		_, followers, _ := c.roles(region)
+		source := followers[0]
+		others := c.stopOnImagesFromAMove(region, source, followers[1])
+		source.start()
+		c.awaitStatus(fmt.Sprintf("node %d keeps a replaced replica", source.id))
+		for _, n := range others {
+			n.start()
+		}
+		c.eventually("the source is dropped", func() bool { return !source.has(region) })
+		c.awaitStatus("rollback folder", fmt.Sprintf("node %d", source.id))
 	})
 }

@@ -36,8 +36,13 @@ func (t *Table) ReleaseDrops(ns *State, rules reconcile.EvidenceRules, viewer st
 		if err != nil {
 			return err
 		}
+		outdated := held.LacksForks(viewer.View(), rules) // this view is no older than the evidence
 		ns.Lock()
-		held.Release(missing, now, out)
+		if outdated {
+			ns.MarkTableDirty(table)
+		} else {
+			held.Release(missing, now, out)
+		}
 		ns.Unlock()
 	}
 	return nil

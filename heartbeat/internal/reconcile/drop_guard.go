@@ -42,6 +42,8 @@ func (g dropGuard) Agree(v state.View, reporter Reporter, table metasrv.TableID,
 	}
 	if rules, ok := g.Rules.(EvidenceRules); ok && slices.ContainsFunc(result.Instructions, isDrop) && rules.NeedsEvidence(v, table) {
 		result.Instructions = c.holdDrops(table, report, result.Instructions)
+		held := c.heldDrops[table]
+		held.forkEpochs = forkEpochs(v, rules, held.Replicas)
 	} else {
 		delete(c.heldDrops, table)
 	}

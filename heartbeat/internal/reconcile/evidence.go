@@ -25,6 +25,22 @@ type EvidenceRules interface {
 	MissingEvidence(v state.View, replaced []reports.RegionReport, reported ReportLookup) ([]metasrv.RegionID, error)
 }
 
+// ForkRules are EvidenceRules whose drops name the forks of their regions.
+type ForkRules interface {
+	// NewestForkEpoch returns the leader_epoch of the newest fork of a region, or 0.
+	NewestForkEpoch(v state.View, region metasrv.RegionID) uint64
+}
+
+// forkEpochs returns the NewestForkEpoch for each replica, or nil if rules are no ForkRules.
+func forkEpochs(v state.View, rules EvidenceRules, replicas []reports.RegionReport) (epochs []uint64) {
+	if rules, ok := rules.(ForkRules); ok {
+		for _, r := range replicas {
+			epochs = append(epochs, rules.NewestForkEpoch(v, r.Region))
+		}
+	}
+	return epochs
+}
+
 // LastCopy describes a replaced replica that is kept. Region is 0 for none.
 type LastCopy struct {
 	Region metasrv.RegionID
@@ -40,6 +56,8 @@ type LastCopy struct {
 type HeldDrops struct {
 	Replicas     []reports.RegionReport
 	instructions [][]byte
+	// forkEpochs describes the forks at the time at which the instructions were made.
+	forkEpochs []uint64
 	// lastCopy is the result of the check at checkedAt.
 	lastCopy  LastCopy
 	checkedAt time.Time
@@ -59,6 +77,12 @@ func (h *HeldDrops) isDue(now time.Time) bool {
 	return h.isNew || h.lastCopy.Region == 0 || now.Sub(h.checkedAt) >= backoff
 }
 
+// LacksForks reports whether v has a fork that the drops don't name. The writes after that fork
+// could pass for the rows of a replica, which would then be dropped without saving them.
+func (h *HeldDrops) LacksForks(v state.View, rules EvidenceRules) bool {
+	return !slices.Equal(h.forkEpochs, forkEpochs(v, rules, h.Replicas))
+}
+
 // holdDrops moves the drops among instructions to c.heldDrops, and returns the other
 // instructions.
 func (c *Node) holdDrops(table metasrv.TableID, replicas reports.List, instructions []*metasrvpb.Instruction) []*metasrvpb.Instruction {
@@ -69,7 +93,8 @@ func (c *Node) holdDrops(table metasrv.TableID, replicas reports.List, instructi
 	for _, i := range instructions {
 		drop := i.GetDropRegion()
 		if at, found := replicas.Search(metasrv.RegionID(drop.GetRegionId()), metasrv.ReplicaID(drop.GetReplicaId())); found {
-			held.Replicas, held.instructions = append(held.Replicas, c.unsavedPart(replicas[at], drop)), append(held.instructions, state.Encode(i))
+			held.Replicas = append(held.Replicas, c.unsavedPart(replicas[at], drop))
+			held.instructions = append(held.instructions, state.Encode(i))
 		}
 	}
 	if c.heldDrops == nil {

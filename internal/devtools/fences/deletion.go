@@ -33,6 +33,16 @@ var deletionChecks = []safetyCheck{
 		original: "if !ok || after == state.LogEnd", mutated: "if true || !ok || after == state.LogEnd",
 	},
 	{
+		name:   "a restarted leader forks if a replica may have been removed",
+		module: ".", file: "client/datanode/fork.go", pkg: "./server/regionsim", test: "TestWritesOnTheSourceOfAMoveAreSaved",
+		original: "if l.mayHaveMissedRemoval() {", mutated: "if false {",
+	},
+	{
+		name:   "a drop that waits for evidence gets the later forks",
+		module: ".", file: "heartbeat/internal/nodes/evidence.go", pkg: "./server/regionsim", test: "TestWaitingDropLearnsOfALaterFork",
+		original: "if outdated {", mutated: "if false && outdated {",
+	},
+	{
 		name:   "a restored cluster refuses another copy of a data folder",
 		module: ".", file: "heartbeat/session_register.go", pkg: "./server/regionsim", test: "TestNewerDiskIsRefusedAfterARestoreOnImages",
 		original: "s.cfg.Tracker.checkRestoredStorage(view, req)", mutated: "error(nil)",
