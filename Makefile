@@ -48,7 +48,7 @@ FROM ?= latest
 
 # With less garbage collection, the compiler, the linters and simulations need less CPU time. Tests
 # that measure the memory of processes keep the default.
-build quick test simulations race-sample fences fences-sample lint api: export GOGC ?= 400
+build quick test simulations tsdb-tests race-sample fences fences-sample lint api: export GOGC ?= 400
 
 .PHONY: help
 help: ## Print this list
@@ -115,7 +115,7 @@ quick: check-fmt ## Vet, and test with -short the packages that the current chan
 	$(call go-test,-suite unmarked -changed $(CHANGES),-short)
 
 .PHONY: test
-test: ## Run the tests of all modules, except those of e2e, slow-e2e and simulations (FIRST=n sets the base seed)
+test: ## Run the tests of all modules, except those of e2e, slow-e2e, simulations and tsdb-tests (FIRST=n sets the base seed)
 	@$(call go-test,-suite test,-count=1)
 
 .PHONY: e2e
@@ -129,6 +129,10 @@ slow-e2e: programs ## Run the end-to-end tests that need much CPU time
 .PHONY: simulations
 simulations: ## Run the tests that compute for long, such as simulated weeks of the scheduler
 	@$(call go-test,-suite simulations,-count=1)
+
+.PHONY: tsdb-tests
+tsdb-tests: ## Run the tests of the example database's SQL engine, protocols, store and tools
+	@$(call go-test,-suite tsdb-tests,-count=1)
 
 # In simulated time, timers that fire on two processors at once crash the race detector of Go 1.26
 # (golang/go#78156). It finds races on one processor, too.
@@ -187,6 +191,10 @@ tidy-check: ## Fail if go mod tidy would change a go.mod or go.sum
 .PHONY: check-workflows
 check-workflows: ## Check the workflows of GitHub Actions
 	$(GO) tool -modfile=$(CURDIR)/tools/workflows/go.mod actionlint
+
+.PHONY: govulncheck
+govulncheck: ## Fail if a module calls code with a known vulnerability (needs vuln.go.dev, or VULNDB=URL)
+	$(call each-module,$(GO) tool -modfile=$(CURDIR)/tools/vulncheck/go.mod govulncheck $(if $(VULNDB),-db $(VULNDB)) ./...)
 
 .PHONY: proto
 proto: ## Generate the Go code of the protocol, and the OpenAPI documents
@@ -319,12 +327,13 @@ kit-history: pebble ## Check histories of examples/pebble under faults and power
 	$(KIT_HISTORY) -program $(BIN)/pebble
 
 MINIO ?= minio
-SHARED_STORAGE = $(GO) test -count=1 -v -timeout 30m ./internal/devtools/kithistory -minio $(MINIO) -metasrv $(BIN)/metasrv -program $(BIN)/kv -compare-and-set=false
+KV_HISTORY = $(GO) test -count=1 -v -timeout 30m ./internal/devtools/kithistory -metasrv $(BIN)/metasrv -program $(BIN)/kv -compare-and-set=false
+SHARED_STORAGE = $(KV_HISTORY) -minio $(MINIO)
 
 .PHONY: shared-storage
-shared-storage: ## Check histories of examples/kv on an S3 server, and the times of a failover and a drain (needs MINIO)
+shared-storage: ## Check histories of examples/kv on an S3 server, and the times of a failover and a drain (needs MINIO; EXTRA_TIME=1m on a busy machine)
 	@$(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/metasrv ./examples/kv
-	$(SHARED_STORAGE) -run '^TestSharedStorage$$'
+	$(SHARED_STORAGE) -run '^TestSharedStorage$$' $(if $(EXTRA_TIME),-extra-time $(EXTRA_TIME))
 
 .PHONY: node-faults
 node-faults: ## Time the failover of datanodes that send heartbeats but can't serve (needs strace), then run full load for DURATION
@@ -468,18 +477,30 @@ $(BIN)/released/%/tsdb:
 	@GO='$(GO)' tools/released build $* $(@D) cmd/metasrv cmd/metactl examples/tsdb/cmd/tsdb
 
 .PHONY: upgrade
-upgrade: build ## Upgrade a whole database under writes from the latest release, or from those in FROM (0.2.0, a commit, or all)
+upgrade: build ## Upgrade a whole database, and datanodes on shared storage, under writes from the latest release, or from those in FROM (0.2.0, a commit, or all)
 	@for commit in $(call commits,$(FROM)); do
 	  tools/released available "$$commit" || continue
 	  old=$(BIN)/released/$$commit
 	  $(MAKE) -s "$$old/tsdb"
 	  $(BIN)/chaos $(BINARIES) -upgrade "$$old" -seed $(or $(SEED),$(FIRST),0) $(CHAOS_TIME)
+	  tools/released has "$$commit" internal/objectlog || continue
+	  $(MAKE) -s "$$old/kv"
+	  $(GO) build -o $(BIN)/ ./examples/kv
+	  $(KV_HISTORY) -run '^TestUpgradeOnSharedStorage$$' -released "$$old/kv" -released-metasrv "$$old/metasrv"
 	done
 
 .PHONY: mixed-history
-mixed-history: $(BIN)/released/$(call commits,0.3.0)/kv ## Like kit-history, with examples/kv of this commit beside that of 0.3.0
+mixed-history: FROM = all
+mixed-history: ## Like kit-history, with examples/kv of this commit beside that of each release, or of those in FROM
 	@$(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/metasrv ./examples/kv
-	$(KIT_HISTORY) -program $(BIN)/kv -released $< -compare-and-set=false
+	for commit in $(call commits,$(FROM)); do
+	  tools/released available "$$commit" || continue
+	  tools/released has "$$commit" examples/kv || continue
+	  old=$(BIN)/released/$$commit/kv
+	  $(MAKE) -s "$$old"
+	  echo "beside the datanodes of $$commit"
+	  $(KIT_HISTORY) -program $(BIN)/kv -released "$$old" -compare-and-set=false
+	done
 
 .PHONY: api
 api: ## Compare the exported Go API with the releases: no change may be incompatible
@@ -683,7 +704,7 @@ check-install: ## Install the current commit with go install, as after a release
 	$(GO) test -C tools/release -count=1 -v .
 
 .PHONY: release
-release: ## Tag the current commit as VERSION (such as v0.4.0) of metasrv and of tsdb; nothing is pushed
+release: ## Tag the current commit as VERSION (such as v0.5.0) of metasrv and of tsdb; nothing is pushed
 	@$(GO) build -C tools/release -o $(BIN)/release .
 	$(BIN)/release "$(VERSION)"
 

@@ -1,5 +1,5 @@
 // Package kitcluster runs a database on package replicated as local processes: one metasrv member
-// and three datanodes, with one table. make bench-kit, kit-history and shared-storage use it.
+// and three datanodes, with one table. The tests of kithistory and make bench-kit use it.
 package kitcluster
 
 import (
@@ -14,6 +14,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/datanode/replicated"
 	"github.com/metasrv/metasrv/client/frontend"
@@ -37,6 +38,8 @@ type Config struct {
 	Metasrv, Datanode string
 	// Released has, by the index of a datanode, a program of an earlier release to run instead.
 	Released map[int]string
+	// ReleasedMetasrv is a program of an earlier release to run instead of Metasrv, or empty.
+	ReleasedMetasrv string
 	// MetasrvFlags are further flags of metasrv dev.
 	MetasrvFlags []string
 	// Store is the location of a shared store, or empty. With one, each region has one replica.
@@ -116,19 +119,27 @@ func (c *Cluster) start(ctx context.Context) error {
 	if err := c.Await(ctx, c.checkRegistered); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
-	defer cancel()
-	table, create := frontend.KeyValueTable(Table, c.Regions, uint32(c.replicas())), c.Client.CreateTable
-	if c.Store != "" {
-		create = c.Client.CreateSharedTable
-	} else if len(c.Released) == 0 { // released datanodes don't support the minimum
-		table.MinInSyncReplicas = 2
-	}
-	table.CreationTimeoutMs = uint64(c.Timeout.Milliseconds())
-	if err := create(ctx, table); err != nil {
+	if err := c.createTable(ctx); err != nil {
 		return fmt.Errorf("create the table: %w", err)
 	}
 	return c.AwaitInSync(ctx)
+}
+
+func (c *Cluster) createTable(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	table := frontend.KeyValueTable(Table, c.Regions, uint32(c.replicas()))
+	table.CreationTimeoutMs = uint64(c.Timeout.Milliseconds())
+	if c.Store != "" {
+		return c.Client.CreateSharedTable(ctx, table)
+	}
+	table.MinInSyncReplicas = 2
+	err := c.Client.CreateTable(ctx, table)
+	if len(c.Released) > 0 && errors.Is(err, metasrv.ErrNodeLacksAbility) {
+		table.MinInSyncReplicas = 0 // datanodes of 0.3.0 don't support the minimum
+		return c.Client.CreateTable(ctx, table)
+	}
+	return err
 }
 
 // NewClient returns a client with its own connections and routes. The caller closes it.
@@ -138,7 +149,8 @@ func (c *Cluster) NewClient() (*replicated.Client, error) {
 
 // StartMember starts metasrv, and doesn't wait until it is ready.
 func (c *Cluster) StartMember() (err error) {
-	cmd := exec.Command(c.Metasrv, "dev", "--data-dir", filepath.Join(c.Dir, "metasrv"), "--grpc-addr", c.grpcAddr, "--http-addr", c.httpAddr)
+	program := cmp.Or(c.ReleasedMetasrv, c.Metasrv)
+	cmd := exec.Command(program, "dev", "--data-dir", filepath.Join(c.Dir, "metasrv"), "--grpc-addr", c.grpcAddr, "--http-addr", c.httpAddr)
 	cmd.Args = append(cmd.Args, c.MetasrvFlags...)
 	c.Member, err = proc.Start(cmd, proc.Config{Dir: c.Dir, Name: "metasrv"})
 	return err

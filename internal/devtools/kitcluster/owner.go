@@ -45,3 +45,9 @@ func (c *Cluster) Drain(ctx context.Context, node int) error {
 	}
 	return c.AwaitProcedure(ctx, resp.GetProcedure().GetProcedureId())
 }
+
+// Undrain lets a datanode get replicas again.
+func (c *Cluster) Undrain(ctx context.Context, node int) error {
+	_, err := c.Client.Metasrv().Cluster().UndrainNode(ctx, &metasrvpb.UndrainNodeRequest{NodeId: uint64(node + 1)})
+	return err
+}

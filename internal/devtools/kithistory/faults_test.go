@@ -98,9 +98,13 @@ func (r *run) restart(node int) {
 
 func (r *run) upgrade(int) {
 	if r.Released[upgradedNode] != "" {
-		delete(r.Released, upgradedNode)
-		r.restart(upgradedNode)
+		r.upgradeNode(upgradedNode)
 	}
+}
+
+func (r *run) upgradeNode(node int) {
+	delete(r.Released, node)
+	r.restart(node)
 }
 
 func (r *run) fillDisk(node int) {

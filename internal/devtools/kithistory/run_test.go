@@ -38,6 +38,10 @@ type run struct {
 	disks []*disk
 }
 
+func newRun(t *testing.T) *run {
+	return &run{t: t, random: rand.New(rand.NewPCG(seed.ForSingleRun(t), 0)), history: newHistory()}
+}
+
 func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
@@ -49,7 +53,7 @@ func TestKitHistory(t *testing.T) {
 	if *datanodeProgram == "" {
 		t.Skip("make kit-history runs it")
 	}
-	r := &run{t: t, random: rand.New(rand.NewPCG(seed.ForSingleRun(t), 0)), history: newHistory()}
+	r := newRun(t)
 	r.startCluster()
 	defer r.history.check(t, r.Dir) // also if the cluster doesn't recover
 	stopClients := r.startClients()
@@ -85,22 +89,31 @@ func dirKeptOnFailure(t testing.TB) string {
 	return dir
 }
 
-func (r *run) startCluster() {
-	dir := dirKeptOnFailure(r.t)
-	cfg := kitcluster.Config{
+// clusterConfig describes a cluster with short leases.
+func clusterConfig(dir string) kitcluster.Config {
+	return kitcluster.Config{
 		Metasrv: *metasrvProgram, Datanode: *datanodeProgram, Dir: dir, Regions: 2, Timeout: 2 * time.Minute,
 		MetasrvFlags: []string{"--region-lease", lease.String(), "--suspect-after", lease.String(), "--heartbeat-interval", "250ms", "--log-level", "info"},
 	}
+}
+
+func (r *run) startCluster() {
+	cfg := clusterConfig(dirKeptOnFailure(r.t))
 	if *releasedProgram != "" {
 		cfg.Released = map[int]string{0: *releasedProgram, upgradedNode: *releasedProgram}
 	}
-	if canCutPower(r.t, dir) {
+	if canCutPower(r.t, cfg.Dir) {
 		for node := range kitcluster.Size {
 			d, err := newDisk(r.t, cfg.NodeDir(node))
 			must(r.t, err)
 			r.disks = append(r.disks, d)
 		}
 	}
+	r.start(cfg)
+}
+
+// start runs a cluster until the test ends.
+func (r *run) start(cfg kitcluster.Config) {
 	var err error
 	r.Cluster, err = kitcluster.Start(r.t.Context(), cfg)
 	must(r.t, err)

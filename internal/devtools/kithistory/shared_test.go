@@ -3,8 +3,8 @@ package kithistory
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"net/url"
 	"path"
@@ -20,7 +20,6 @@ import (
 	"github.com/metasrv/metasrv/client/datanode/shared/s3"
 	kitfrontend "github.com/metasrv/metasrv/client/frontend"
 	"github.com/metasrv/metasrv/internal/devtools/kitcluster"
-	"github.com/metasrv/metasrv/internal/devtools/seed"
 	"github.com/metasrv/metasrv/internal/devtools/storetest"
 	"github.com/metasrv/metasrv/internal/links"
 	"github.com/metasrv/metasrv/internal/loadgen"
@@ -40,14 +39,17 @@ const (
 	smallRegionBytes = 32 << 10
 )
 
-// sharedRun is a cluster with default settings on shared storage.
+var extraTime = flag.Duration("extra-time", 0, "further time for a failover and a drain on shared storage, for a busy machine")
+
+// sharedRun is a cluster on shared storage.
 type sharedRun struct {
 	*run
 	store   shared.Store
 	proxies []*storeProxy
 }
 
-// startSharedCluster starts a cluster whose datanodes each reach the store through a proxy.
+// startSharedCluster starts a cluster with default settings. Each of its datanodes reaches the
+// store through a proxy.
 func startSharedCluster(t testing.TB, cfg kitcluster.Config, server *url.URL, delay time.Duration) (*kitcluster.Cluster, []*storeProxy) {
 	cfg.Metasrv, cfg.Datanode, cfg.Dir, cfg.Timeout = *metasrvProgram, *datanodeProgram, dirKeptOnFailure(t), time.Minute
 	cfg.Store, cfg.NodeEnv, cfg.MetasrvFlags = testBucket+"/"+path.Base(cfg.Dir), map[int][]string{}, []string{"--log-level", "info"}
@@ -88,16 +90,21 @@ func TestSharedStorage(t *testing.T) {
 		{"drain", kitcluster.Config{Regions: drainedRegions * kitcluster.Size, Links: network}, (*sharedRun).drain},
 	} {
 		t.Run(scenario.name, func(t *testing.T) {
-			r := &sharedRun{run: &run{t: t, random: rand.New(rand.NewPCG(seed.ForSingleRun(t), 0)), history: newHistory()}}
+			r := &sharedRun{run: newRun(t)}
 			r.Cluster, r.proxies = startSharedCluster(t, scenario.cfg, server, 0)
 			r.store = openStore(t, r.Store)
 			defer r.history.check(t, r.Dir)
 			scenario.run(r)
-			r.kill(0, allNodes...) // the last reads must come from the store alone
-			r.readAllKeys()
-			r.purge()
+			r.checkStoreAndPurge()
 		})
 	}
+}
+
+// checkStoreAndPurge reads all keys from the store alone, and then purges the table.
+func (r *sharedRun) checkStoreAndPurge() {
+	r.kill(0, allNodes...)
+	r.readAllKeys()
+	r.purge()
 }
 
 // checkPages lists and deletes more objects than one request can.
@@ -243,7 +250,7 @@ func (r *sharedRun) killOwner() {
 	r.writeOnce(keys)
 	took := time.Since(began)
 	r.t.Logf("all %d regions of the owner were written again %s after kill -9", len(keys), took.Round(time.Millisecond))
-	if took > defaultLease+time.Second {
+	if took > defaultLease+time.Second+*extraTime {
 		r.t.Error("that is longer than a lease and a second")
 	}
 	must(r.t, r.StartNode(node))
@@ -288,8 +295,11 @@ func (r *sharedRun) drain() {
 	}
 	r.t.Logf("%d regions were drained in %s; the slowest request took %s; the datanodes got %d bytes from each other, and %d from clients",
 		len(keys), took.Round(time.Millisecond), slowest.Round(time.Millisecond), between, fromClients)
-	if took >= maxDrainTime || slowest >= maxDrainWait || between >= smallRegionBytes || fromClients < drainedRegions*smallRegionBytes {
-		r.t.Errorf("want under %s, under %s, and only pings between datanodes", maxDrainTime, maxDrainWait)
+	if took >= maxDrainTime+*extraTime || slowest >= maxDrainWait+*extraTime {
+		r.t.Errorf("want a drain under %s, and requests under %s", maxDrainTime+*extraTime, maxDrainWait+*extraTime)
+	}
+	if between >= smallRegionBytes || fromClients < drainedRegions*smallRegionBytes {
+		r.t.Error("want all rows from clients, and only pings between datanodes")
 	}
 	if left, err := r.KeysLedBy(r.t.Context(), node, ""); err != nil || len(left) > 0 {
 		r.t.Errorf("the datanode still has %d regions (%v)", len(left), err)
