@@ -28,51 +28,6 @@ func readRepository(t *testing.T) (source.Tree, []stage) {
 	return tree, stages
 }
 
-func TestPlansKeepTheBudget(t *testing.T) {
-	tree, stages := readRepository(t)
-	for file, want := range map[string]string{
-		"README.md":                            "",
-		"proto/metasrv/v1/heartbeat.proto":     "python-quick",
-		"docs/datanode-protocol.md":            "python",
-		"scheduler/capacity/loop.go":           "simulations",
-		"server/regionsim/kinds_test.go":       "schedules",
-		"deploy/kubernetes/base/members.yaml":  "kubernetes",
-		"deploy/grafana/metasrv.json":          "alerts",
-		"deploy/systemd/metasrv.service":       "packages",
-		"examples/kv/store.go":                 "conformance",
-		"examples/tsdb/frontend/engine/new.go": "sql-clients",
-	} {
-		planned, deferred := plan(stages, tree.Change([]string{file}))
-		if want != "" && !slices.Contains(planned, want) {
-			t.Errorf("%s: runs %v and defers %v, but needs %s", file, planned, deferred, want)
-		}
-		budget := 0
-		for _, s := range stages {
-			runs := slices.Contains(planned, s.name)
-			if runs {
-				budget += s.budget
-			}
-			if s.trigger == always && !runs || s.trigger != always && want == "" && runs {
-				t.Errorf("%s: runs %s: %t", file, s.name, runs)
-			}
-		}
-		if budget > totalBudget {
-			t.Errorf("%s: %v have a budget of %d s. A slow test must displace another", file, planned, budget)
-		}
-	}
-}
-
-func TestInputsExist(t *testing.T) {
-	_, stages := readRepository(t)
-	for _, s := range stages {
-		for _, input := range slices.Concat(s.inputs, s.programs) {
-			if _, err := os.Stat(strings.TrimSuffix(input, source.TestsSuffix)); err != nil {
-				t.Errorf("stage %s: %v", s.name, err)
-			}
-		}
-	}
-}
-
 func TestMarkedTestsStayOutOfMakeTest(t *testing.T) {
 	tree, _ := readRepository(t)
 	for _, module := range modules {

@@ -88,7 +88,7 @@ func (s selection) affectedBy(change *source.Change) selection {
 	if change.AffectsEverything() {
 		return s
 	}
-	return s.filter(func(p selectedPackage) bool { return p.distance(change) < source.Unaffected })
+	return s.filter(func(p selectedPackage) bool { return change.Affects(p.Dir + source.TestsSuffix) })
 }
 
 // sample returns some tests of the packages that are nearest to a change. The tests in changed

@@ -35,7 +35,7 @@ func runSample(ctx context.Context, list string, out io.Writer) error {
 // affectedChecks returns the checks whose tests a change can affect. A check comes first if its
 // file or its test has changed. The other checks follow by their distance from the change.
 func affectedChecks(tree source.Tree, change *source.Change) []safetyCheck {
-	everything := change.AffectsEverything() || change.Distance("internal/devtools/fences") < source.Unaffected
+	everything := change.AffectsEverything() || change.Affects("internal/devtools/fences")
 	distance := func(f safetyCheck) int {
 		dir := path.Join(f.module, f.pkg)
 		testChanged := slices.ContainsFunc(tree[dir].Tests, func(t source.Test) bool { return t.Name == f.test && change.Touches(t.File) })

@@ -104,13 +104,24 @@ func (c *Change) Distance(input string) int {
 	return Unaffected
 }
 
+// Affects reports whether the change reaches an input of Distance.
+func (c *Change) Affects(input string) bool { return c.Distance(input) < Unaffected }
+
 // Touches reports whether a pattern of path.Match matches a changed file, or a folder above it.
 func (c *Change) Touches(pattern string) bool {
-	for _, file := range c.files {
-		for ; file != "." && file != "/"; file = path.Dir(file) {
-			if matches, _ := path.Match(pattern, file); matches {
-				return true
-			}
+	return slices.ContainsFunc(c.files, func(file string) bool { return isWithin(file, pattern) })
+}
+
+// TouchesCode is like Touches, but ignores documents.
+func (c *Change) TouchesCode(pattern string) bool {
+	return slices.ContainsFunc(c.files, func(file string) bool { return path.Ext(file) != ".md" && isWithin(file, pattern) })
+}
+
+// isWithin reports whether a pattern of path.Match matches a file, or a folder above it.
+func isWithin(file, pattern string) bool {
+	for ; file != "." && file != "/"; file = path.Dir(file) {
+		if matches, _ := path.Match(pattern, file); matches {
+			return true
 		}
 	}
 	return false
@@ -119,5 +130,5 @@ func (c *Change) Touches(pattern string) bool {
 // AffectsEverything reports whether the protocol, a library or the commands of the build have
 // changed.
 func (c *Change) AffectsEverything() bool {
-	return slices.ContainsFunc([]string{"proto", "go.*", "examples/*/go.*", "Makefile", ".ci"}, c.Touches)
+	return slices.ContainsFunc([]string{"proto", "go.*", "examples/*/go.*", "Makefile", ".ci"}, c.TouchesCode)
 }

@@ -79,3 +79,18 @@ func TestSuites(t *testing.T) {
 		t.Errorf("a marker in a helper: %v", err)
 	}
 }
+
+func TestDefaultSuites(t *testing.T) {
+	for file, want := range map[string]Suite{
+		"client/datanode/write_test.go":           Unit,
+		"examples/tsdb/cmd/tsdb/a_test.go":        Unit,
+		"examples/tsdb/store/released_test.go":    Unit,
+		"examples/tsdb/store/a_test.go":           TSDB,
+		"examples/tsdb/frontend/a_test.go":        E2E,
+		"examples/tsdb/frontend/engine/a_test.go": TSDB,
+	} {
+		if got := defaultSuiteOf(file); got != want {
+			t.Errorf("%s is in %s, want %s", file, got, want)
+		}
+	}
+}

@@ -18,6 +18,7 @@ const (
 	E2E         Suite = "e2e"
 	SlowE2E     Suite = "slow-e2e"
 	Simulations Suite = "simulations"
+	TSDB        Suite = "tsdb-tests"
 )
 
 var markers = map[string]Suite{"suite.E2E": E2E, "suite.SlowE2E": SlowE2E, "suite.Simulation": Simulations}
@@ -25,9 +26,27 @@ var markers = map[string]Suite{"suite.E2E": E2E, "suite.SlowE2E": SlowE2E, "suit
 // processTests is the package whose TestMain skips all tests with -short.
 const processTests = "cmd/metasrv/e2e"
 
-// wholeSystem has the packages in which each test runs a whole cluster. Their tests are in the
-// suite E2E unless they have another marker.
-var wholeSystem = []string{processTests, "cmd/metasrv/sim", "examples/tsdb/frontend", "server/regionsim"}
+// defaultSuites has the suites of tests without a marker, by their file or a folder above it. The
+// first row that matches counts. Other tests are in Unit.
+var defaultSuites = []struct {
+	suite    Suite
+	patterns []string
+}{
+	{Unit, []string{"examples/tsdb/cmd", "examples/tsdb/store/released_test.go"}},
+	// These tests run members or datanodes.
+	{E2E, []string{processTests, "cmd/metasrv/sim", "server/regionsim", "deploy/controller"}},
+	{E2E, []string{"examples/tsdb/datanode", "examples/tsdb/frontend/*.go", "examples/tsdb/frontend/cluster", "examples/tsdb/platform"}},
+	{TSDB, []string{"examples/tsdb"}},
+}
+
+func defaultSuiteOf(file string) Suite {
+	for _, row := range defaultSuites {
+		if slices.ContainsFunc(row.patterns, func(pattern string) bool { return isWithin(file, pattern) }) {
+			return row.suite
+		}
+	}
+	return Unit
+}
 
 // Test is a test, a fuzz target or an example.
 type Test struct {
@@ -53,8 +72,9 @@ func testsOf(file string, parsed *ast.File) (tests []Test, err error) {
 			}
 			continue
 		}
-		if !test.Marked && slices.Contains(wholeSystem, path.Dir(file)) {
-			test.Suite, test.Marked = E2E, path.Dir(file) == processTests
+		if !test.Marked {
+			test.Suite = defaultSuiteOf(file)
+			test.Marked = path.Dir(file) == processTests
 		}
 		tests = append(tests, test)
 	}
