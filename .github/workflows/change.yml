@@ -24,6 +24,7 @@ jobs:
         with:
           go-version-file: go.mod
           cache-dependency-path: '**/go.sum'
+      - uses: mamba-org/setup-micromamba@v2 # installs MinIO and helm
       - name: .ci/run
         env:
           BEFORE: ${{ github.event.pull_request.base.sha || github.event.before }}

@@ -12,27 +12,53 @@ permissions:
   contents: read
 
 jobs:
-  long:
+  plan:
     runs-on: ubuntu-latest
-    timeout-minutes: 360
+    timeout-minutes: 5
+    outputs:
+      stages: ${{ steps.plan.outputs.stages }}
+      first: ${{ steps.plan.outputs.first }}
+    steps:
+      - uses: actions/checkout@v5
+      - id: plan
+        name: List the stages, and draw one base seed for all of them
+        shell: bash
+        env:
+          FIRST: ${{ inputs.first }}
+        run: |
+          stages=$(.ci/long --list | jq -Rnc '[inputs]')
+          printf 'stages=%s\nfirst=%s\n' "$stages" "${FIRST:-$(date +%s)}" >> "$GITHUB_OUTPUT"
+
+  # Each stage of .ci/stages.txt has a machine of its own. govulncheck is one of them.
+  long:
+    needs: plan
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: ${{ fromJSON(needs.plan.outputs.stages) }}
+    runs-on: ubuntu-latest
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0
       - uses: actions/setup-go@v6
         with:
-          go-version-file: go.mod
+          go-version: 1.26.x # the patch release in go.mod may have known vulnerabilities
+          check-latest: true
           cache-dependency-path: '**/go.sum'
-      - name: .ci/long
+      - uses: mamba-org/setup-micromamba@v2 # installs MinIO and helm
+      - name: .ci/long ${{ matrix.stage }}
         env:
-          FIRST: ${{ inputs.first }}
+          STAGE: ${{ matrix.stage }}
+          FIRST: ${{ needs.plan.outputs.first }}
           LINEAR_OUT: ${{ runner.temp }}/histories
-        run: .ci/long
+        run: .ci/long "$STAGE"
       - name: Keep the histories that are not linearizable
         if: failure()
         uses: actions/upload-artifact@v4
         with:
-          name: histories
+          name: histories-${{ matrix.stage }}
           path: ${{ runner.temp }}/histories
           if-no-files-found: ignore
 

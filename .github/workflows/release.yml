@@ -20,8 +20,9 @@ jobs:
         with:
           go-version-file: go.mod
           cache-dependency-path: '**/go.sum'
+      - uses: mamba-org/setup-micromamba@v2 # installs MinIO
       - run: .ci/run
-      - run: .ci/run simulations schedules conformance chaos upgrade-all all-fences race-all install packages
+      - run: .ci/run tsdb-tests simulations schedules kit-history shared-storage conformance chaos upgrade-all all-fences race-all install packages
       - name: Install and use the packages, which needs root
         shell: bash
         run: |
@@ -40,7 +41,8 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-go@v6
         with:
-          go-version-file: go.mod
+          go-version: 1.26.x # the patch release in go.mod may have known vulnerabilities
+          check-latest: true
           cache: false # released programs are built from source alone
       - run: make dist VERSION="$GITHUB_REF_NAME"
       - name: Publish the binaries and packages
