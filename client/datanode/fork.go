@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -44,7 +46,7 @@ func (l *leadership) verifyByComparison() {
 	if l.isVerified() || l.pendingChange.GetFork() != nil { // the log must still end at the requested fork
 		return
 	}
-	if l.mayHaveMissedRemoval() {
+	if l.region.mayHaveMissedRemoval(l.config) {
 		return
 	}
 	for _, f := range l.followers {
@@ -55,18 +57,38 @@ func (l *leadership) verifyByComparison() {
 	l.markVerified()
 }
 
-// mayHaveMissedRemoval reports whether a replica may have left the region since the disk was
-// written. That replica's log may be longer, and the leader can't compare it. l.mu is held.
-func (l *leadership) mayHaveMissedRemoval() bool {
-	start := l.region.atStart
-	for _, r := range start.Config.GetReplicas() {
-		if replicaIn(l.config, r.GetReplicaId()) == nil {
+// mayHaveMissedRemoval reports whether a replica may have left the region between the writing of
+// the disk and config. That replica's log may be longer, and no leader can compare it.
+func (g *region) mayHaveMissedRemoval(config *metasrvpb.RegionConfig) bool {
+	start := g.startConfig
+	if start == nil || hasForkMarker(start) {
+		return true
+	}
+	for _, r := range start.GetReplicas() {
+		if replicaIn(config, r.GetReplicaId()) == nil {
 			return true
 		}
 	}
-	// Each change raises conf_version by one. A replica needs two changes to join and to leave, and
-	// neither raises the epoch.
-	return l.config.GetConfVersion()-start.ConfVersion >= l.epoch-start.Epoch+2
+	// A later replica may have joined and left. That takes two changes that keep the epoch.
+	changes := config.GetConfVersion() - start.GetConfVersion()
+	epochs := config.GetLeaderEpoch() - start.GetLeaderEpoch()
+	return changes >= epochs+2
+}
+
+// hasForkMarker reports whether a stored configuration has the marker of withForkMarker.
+func hasForkMarker(config *metasrvpb.RegionConfig) bool {
+	return slices.ContainsFunc(config.GetForks(), func(f *metasrvpb.Fork) bool { return f.GetLeaderEpoch() == 0 })
+}
+
+// withForkMarker returns the Assignment to store for a. If the log needs a fork, the next process
+// must learn that from the disk. The marker is a fork of epoch 0, which no replica acts on.
+func (g *region) withForkMarker(a Assignment) Assignment {
+	if a.Config == nil || g.startsVerified(a.Config) || !g.mayHaveMissedRemoval(a.Config) || hasForkMarker(a.Config) {
+		return a
+	}
+	a.Config = proto.CloneOf(a.Config)
+	a.Config.Forks = slices.Insert(a.Config.Forks, 0, &metasrvpb.Fork{})
+	return a
 }
 
 // planFork returns the fork to ask for with the given in-sync set, or nil. It waits for the

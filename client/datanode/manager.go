@@ -154,7 +154,7 @@ func (m *Manager) region(id metasrv.RegionID) *region {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.regions[id] == nil {
-		m.regions[id] = &region{m: m, id: id, atStart: stored.Assignment, storage: semaphore.NewWeighted(1)}
+		m.regions[id] = &region{m: m, id: id, startConfig: stored.Config, storage: semaphore.NewWeighted(1)}
 	}
 	return m.regions[id]
 }

@@ -15,8 +15,8 @@ import (
 type region struct {
 	m  *Manager
 	id metasrv.RegionID
-	// atStart is what this process has found on its disk. It is zero for a later replica.
-	atStart Assignment
+	// startConfig is the configuration that was on the disk when this process started, or nil.
+	startConfig *metasrvpb.RegionConfig
 	// storage is held while the log or the Assignment of the replica changes. So the check of an
 	// epoch and the write that depends on it are one step. It guards forgotten, which is true once
 	// the Manager has dropped this value.

@@ -1,6 +1,8 @@
 package restore
 
 import (
+	"slices"
+
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/internal/watermark"
@@ -25,16 +27,22 @@ func (s *inventoryScan) adoptStoredConfigs(f *tableInspection) {
 				if versionOf(c).compare(versionOf(newest)) > 0 {
 					newest = c
 				}
-				if len(c.GetForks()) > 0 && versionOf(c).compare(versionOf(forked)) > 0 {
+				if len(recordedForks(c)) > 0 && versionOf(c).compare(versionOf(forked)) > 0 {
 					forked = c
 				}
 			}
 			if n := newest.GetMinInSyncReplicas(); n > change.MinInSyncReplicas && n <= router.MaxReplicas {
 				change.MinInSyncReplicas, change.MinInSyncIsExplicit = n, newest.MinInSyncIsExplicit
 			}
-			if record := (&storagepb.ForksRecord{RegionId: region.RegionId, Forks: forked.GetForks()}); forked != nil && state.CheckNoUnknownFields(record) == nil {
+			if record := (&storagepb.ForksRecord{RegionId: region.RegionId, Forks: recordedForks(forked)}); forked != nil && state.CheckNoUnknownFields(record) == nil {
 				change.Forks = append(change.Forks, record)
 			}
 		}
 	}
+}
+
+// recordedForks returns the forks in a stored configuration, without the marker of epoch 0 that a
+// datanode has added for itself.
+func recordedForks(c *metasrvpb.RegionConfig) []*metasrvpb.Fork {
+	return slices.DeleteFunc(slices.Clone(c.GetForks()), func(f *metasrvpb.Fork) bool { return f.GetLeaderEpoch() == 0 })
 }

@@ -325,3 +325,52 @@ func TestWaitingDropLearnsOfALaterFork(t *testing.T) {
 		c.awaitStatus("rollback folder", fmt.Sprintf("node %d", source.id))
 	})
 }
+
+// stopBeforeTheFork is like stopOnImagesFromAMove. But then each remaining node runs alone until it
+// has stored the configuration without the source.
+func (c *scenario) stopBeforeTheFork(region uint64) (source *datanode, others []*datanode) {
+	leader, followers, _ := c.roles(region)
+	others = c.stopOnImagesFromAMove(region, followers[0], followers[1])
+	for _, n := range others {
+		before := n.backup().replicas[region].conf
+		n.start()
+		c.eventually("the node stores the configuration", func() bool { return n.backup().replicas[region].conf > before })
+		n.kill()
+	}
+	if c.hasForks(region) || c.leaderOf(region) != leader {
+		c.t.Fatal("the region has gone on before the second start")
+	}
+	return followers[0], others
+}
+
+func TestNeedForAForkOutlastsARestart(t *testing.T) {
+	runScenario(t, 3, noRepairs, func(_ *testing.T, c *scenario) {
+		region := c.table("t", 1, 3)[0]
+		source, others := c.stopBeforeTheFork(region)
+		for _, n := range others {
+			n.start()
+		}
+		time.Sleep(20 * time.Second)
+		c.wantDropped(region, source, 1)
+	})
+}
+
+func TestNeedForAForkOutlastsARestore(t *testing.T) {
+	runScenario(t, 3, noRepairs, func(t *testing.T, c *scenario) {
+		region := c.table("t", 1, 3)[0]
+		source, others := c.stopBeforeTheFork(region)
+		c.restore(c.backUp(), time.Second)
+		for _, n := range others {
+			n.start()
+		}
+		c.awaitLeases(region)
+		time.Sleep(20 * time.Second)
+		c.confirm(false)
+		c.wantDropped(region, source, 1)
+		for _, fork := range c.leaderOf(region).backup().replicas[region].config.GetForks() {
+			if fork.GetLeaderEpoch() == 0 {
+				t.Error("the restore has adopted the marker of a datanode")
+			}
+		}
+	})
+}

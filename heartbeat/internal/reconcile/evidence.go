@@ -31,7 +31,7 @@ type ForkRules interface {
 	NewestForkEpoch(v state.View, region metasrv.RegionID) uint64
 }
 
-// forkEpochs returns the NewestForkEpoch for each replica, or nil if rules are no ForkRules.
+// forkEpochs returns the NewestForkEpoch for each replica, or nil if rules lack that method.
 func forkEpochs(v state.View, rules EvidenceRules, replicas []reports.RegionReport) (epochs []uint64) {
 	if rules, ok := rules.(ForkRules); ok {
 		for _, r := range replicas {
@@ -77,8 +77,8 @@ func (h *HeldDrops) isDue(now time.Time) bool {
 	return h.isNew || h.lastCopy.Region == 0 || now.Sub(h.checkedAt) >= backoff
 }
 
-// LacksForks reports whether v has a fork that the drops don't name. The writes after that fork
-// could pass for the rows of a replica, which would then be dropped without saving them.
+// LacksForks reports whether v has a fork that the drops don't name. Such a drop would delete the
+// entries after the fork without saving them, once new writes have made the region's log as long.
 func (h *HeldDrops) LacksForks(v state.View, rules EvidenceRules) bool {
 	return !slices.Equal(h.forkEpochs, forkEpochs(v, rules, h.Replicas))
 }

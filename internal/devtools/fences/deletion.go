@@ -35,7 +35,12 @@ var deletionChecks = []safetyCheck{
 	{
 		name:   "a restarted leader forks if a replica may have been removed",
 		module: ".", file: "client/datanode/fork.go", pkg: "./server/regionsim", test: "TestWritesOnTheSourceOfAMoveAreSaved",
-		original: "if l.mayHaveMissedRemoval() {", mutated: "if false {",
+		original: "if l.region.mayHaveMissedRemoval(l.config) {", mutated: "if false {",
+	},
+	{
+		name:   "the need for a fork outlasts a restart",
+		module: ".", file: "client/datanode/fork.go", pkg: "./server/regionsim", test: "TestNeedForAForkOutlastsARestart",
+		original: "start == nil || hasForkMarker(start)", mutated: "start == nil",
 	},
 	{
 		name:   "a drop that waits for evidence gets the later forks",

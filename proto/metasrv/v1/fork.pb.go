@@ -27,7 +27,8 @@ const (
 // replica saves them before it removes them. See docs/datanode-protocol.md.
 type Fork struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The first epoch after the fork.
+	// The first epoch after the fork. A fork with 0 is a marker that the kit keeps in its stored
+	// configurations, and that others ignore.
 	LeaderEpoch uint64 `protobuf:"varint,1,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
 	// The end of the region leader's log.
 	LogEpoch      uint64 `protobuf:"varint,2,opt,name=log_epoch,json=logEpoch,proto3" json:"log_epoch,omitempty"`
