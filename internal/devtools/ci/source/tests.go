@@ -12,7 +12,7 @@ import (
 // Suite is a set of tests, named like the make target that runs it. Each test is in one suite.
 type Suite string
 
-// The suites. Package suite has the markers that take a test out of Unit.
+// The suites. A marker of package suite, or else defaultSuites, chooses the suite of a test.
 const (
 	Unit        Suite = "test"
 	E2E         Suite = "e2e"
