@@ -1,6 +1,8 @@
 package source
 
 import (
+	"fmt"
+	"io/fs"
 	"os"
 	"path"
 	"slices"
@@ -20,13 +22,25 @@ type Change struct {
 	distances map[string]int
 }
 
-// ReadChange reads a file with the name of one changed file in each line.
+// ReadChange reads a file with the path of one changed file in each line. Paths begin at the root
+// of the repository.
 func (t Tree) ReadChange(list string) (*Change, error) {
 	text, err := os.ReadFile(list)
 	if err != nil {
 		return nil, err
 	}
-	return t.Change(strings.FieldsFunc(string(text), func(r rune) bool { return r == '\n' || r == '\r' })), nil
+	var files []string
+	for line := range strings.Lines(strings.TrimPrefix(string(text), "\ufeff")) {
+		file := strings.TrimSpace(line)
+		if file == "" {
+			continue
+		}
+		if file = path.Clean(file); !fs.ValidPath(file) || strings.ContainsRune(file, 0) {
+			return nil, fmt.Errorf("%s: %q is not a path from the root of the repository, in UTF-8", list, file)
+		}
+		files = append(files, file)
+	}
+	return t.Change(files), nil
 }
 
 // Change finds the packages that the given files affect. The files may have been deleted.

@@ -1,6 +1,8 @@
 package source
 
 import (
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -91,6 +93,26 @@ func TestDefaultSuites(t *testing.T) {
 	} {
 		if got := defaultSuiteOf(file); got != want {
 			t.Errorf("%s is in %s, want %s", file, got, want)
+		}
+	}
+}
+
+func TestReadChange(t *testing.T) {
+	for text, valid := range map[string]bool{
+		"go.mod":                    true,
+		"\ufeffgo.mod\r\n":          true,
+		"\n ./go.mod \n":            true,
+		"/repository/go.mod\n":      false,
+		"../go.mod\n":               false,
+		"\xff\xfeg\x00o\x00.\x00\n": false,
+	} {
+		list := filepath.Join(t.TempDir(), "changed.txt")
+		if err := os.WriteFile(list, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		change, err := Tree{}.ReadChange(list)
+		if (err == nil) != valid || valid && !change.Touches("go.mod") {
+			t.Errorf("%q: got %v, %v", text, change, err)
 		}
 	}
 }

@@ -36,6 +36,7 @@ var defaultSuites = []struct {
 	// These tests run members or datanodes.
 	{E2E, []string{processTests, "cmd/metasrv/sim", "server/regionsim", "deploy/controller"}},
 	{E2E, []string{"examples/tsdb/datanode", "examples/tsdb/frontend/*.go", "examples/tsdb/frontend/cluster", "examples/tsdb/platform"}},
+	{E2E, []string{"bench"}}, // it links the client of etcd, which takes long to compile
 	{TSDB, []string{"examples/tsdb"}},
 }
 
