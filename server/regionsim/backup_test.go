@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/metasrv/metasrv/config"
 	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/machine"
@@ -34,7 +35,7 @@ func (c *cluster) restore(backup *machine.View, outage time.Duration) {
 	c.mu.Lock()
 	c.forgetSetBacks(false)
 	c.markUnopenedTables(backup)
-	longest := c.longestSetLease().Truncate(time.Second)
+	longest := min(c.longestSetLease().Truncate(time.Second), config.MaxLease) // each restore adds a margin
 	c.restored = time.Now()
 	for _, g := range c.regions {
 		g.eligible = nil
