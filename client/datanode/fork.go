@@ -57,8 +57,8 @@ func (l *leadership) verifyByComparison() {
 	l.markVerified()
 }
 
-// mayHaveMissedRemoval reports whether a replica may have left the region between the writing of
-// the disk and config. That replica's log may be longer, and no leader can compare it.
+// mayHaveMissedRemoval reports whether a replica may have been removed between g.startConfig and
+// config. The removed replica may have the longest log, and the leader never compares that log.
 func (g *region) mayHaveMissedRemoval(config *metasrvpb.RegionConfig) bool {
 	start := g.startConfig
 	if start == nil || hasForkMarker(start) {
@@ -69,7 +69,8 @@ func (g *region) mayHaveMissedRemoval(config *metasrvpb.RegionConfig) bool {
 			return true
 		}
 	}
-	// A later replica may have joined and left. That takes two changes that keep the epoch.
+	// A replica may also have been added and then removed. Each of these two changes raises
+	// conf_version, but not the epoch.
 	changes := config.GetConfVersion() - start.GetConfVersion()
 	epochs := config.GetLeaderEpoch() - start.GetLeaderEpoch()
 	return changes >= epochs+2
@@ -80,8 +81,8 @@ func hasForkMarker(config *metasrvpb.RegionConfig) bool {
 	return slices.ContainsFunc(config.GetForks(), func(f *metasrvpb.Fork) bool { return f.GetLeaderEpoch() == 0 })
 }
 
-// withForkMarker returns the Assignment to store for a. If the log needs a fork, the next process
-// must learn that from the disk. The marker is a fork of epoch 0, which no replica acts on.
+// withForkMarker returns a with a marker if the log needs a fork, so that the need survives a
+// restart. The marker is a fork of epoch 0, which never makes a replica save writes.
 func (g *region) withForkMarker(a Assignment) Assignment {
 	if a.Config == nil || g.startsVerified(a.Config) || !g.mayHaveMissedRemoval(a.Config) || hasForkMarker(a.Config) {
 		return a

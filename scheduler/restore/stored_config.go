@@ -34,7 +34,8 @@ func (s *inventoryScan) adoptStoredConfigs(f *tableInspection) {
 			if n := newest.GetMinInSyncReplicas(); n > change.MinInSyncReplicas && n <= router.MaxReplicas {
 				change.MinInSyncReplicas, change.MinInSyncIsExplicit = n, newest.MinInSyncIsExplicit
 			}
-			if record := (&storagepb.ForksRecord{RegionId: region.RegionId, Forks: recordedForks(forked)}); forked != nil && state.CheckNoUnknownFields(record) == nil {
+			record := &storagepb.ForksRecord{RegionId: region.RegionId, Forks: recordedForks(forked)}
+			if forked != nil && state.CheckNoUnknownFields(record) == nil {
 				change.Forks = append(change.Forks, record)
 			}
 		}

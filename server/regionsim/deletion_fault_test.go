@@ -189,7 +189,7 @@ func (f *fault) oldDisksAfterMove() {
 }
 
 // excuseUnevenImages allows the deletion of the rows that only some of the table's images have.
-// The region goes on from a shorter log, and without a fork, a longer one is dropped unsaved.
+// Without a fork, a removed replica is dropped even if it has rows that the leader's image lacks.
 func (c *cluster) excuseUnevenImages(table uint64, images map[*datanode]*disk) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -56,7 +56,7 @@ type LastCopy struct {
 type HeldDrops struct {
 	Replicas     []reports.RegionReport
 	instructions [][]byte
-	// forkEpochs describes the forks at the time at which the instructions were made.
+	// forkEpochs has each replica's NewestForkEpoch in the state that produced the instructions.
 	forkEpochs []uint64
 	// lastCopy is the result of the check at checkedAt.
 	lastCopy  LastCopy
@@ -77,8 +77,8 @@ func (h *HeldDrops) isDue(now time.Time) bool {
 	return h.isNew || h.lastCopy.Region == 0 || now.Sub(h.checkedAt) >= backoff
 }
 
-// LacksForks reports whether v has a fork that the drops don't name. Such a drop would delete the
-// entries after the fork without saving them, once new writes have made the region's log as long.
+// LacksForks reports whether v has a fork that was recorded after the drops were built. Such a
+// drop is stale: the datanode would delete the entries after the fork without saving them.
 func (h *HeldDrops) LacksForks(v state.View, rules EvidenceRules) bool {
 	return !slices.Equal(h.forkEpochs, forkEpochs(v, rules, h.Replicas))
 }

@@ -60,7 +60,8 @@ func runTests(ctx context.Context, tree source.Tree, args []string, out io.Write
 	wg.Wait()
 	r.printSummary()
 	if *changed == "" && len(r.passed)+len(r.failed)+len(r.skipped) == 0 {
-		errs = append(errs, fmt.Errorf("no test of the suite %q has run: each test is in one of make test, make e2e, make slow-e2e, make simulations and make tsdb-tests", *suite))
+		const targets = "make test, make e2e, make slow-e2e, make simulations and make tsdb-tests"
+		errs = append(errs, fmt.Errorf("no test of the suite %q has run: each test is in one of %s", *suite, targets))
 	}
 	return errors.Join(errs...)
 }
