@@ -240,6 +240,7 @@ func (s *heartbeatStream) sendHeartbeat(ctx context.Context) error {
 	}
 	if collectErr == nil {
 		request.IsLeader, request.Health = report.IsLeader, report.Health
+		request.Program = report.Program
 		request.ReplicaStats, request.Fills, request.UnlistedStats = report.ReplicaStats, report.Fills, report.UnlistedStats
 		s.addReplicas(request, report, now)
 		s.addGroupReport(request, report)
@@ -341,6 +342,9 @@ func (s *heartbeatStream) handleResponse(response *metasrvpb.HeartbeatResponse, 
 		t.Beat()
 	}
 	s.worker.enqueue(response.GetPayload()...)
+	if version := response.GetDataVersion(); version != 0 {
+		t.dataVersion.Store(version)
+	}
 	if advice := response.GetHealthAdvice(); advice != nil {
 		t.healthAdvice.Store(advice)
 	}

@@ -46,6 +46,8 @@ type HeartbeatReport struct {
 	UnlistedStats []*metasrvpb.RegionStat
 	// Health lets metasrv replace a node or a replica that can't serve. It may be nil.
 	Health *metasrvpb.HealthReport
+	// Program has the data version of the replicas, and those that are blocked. It may be nil.
+	Program *metasrvpb.ProgramReport
 	// Hashes has the last hash of each replica that has one. The task sends only the new ones.
 	Hashes []*metasrvpb.ReplicaHash
 }
@@ -186,6 +188,8 @@ type HeartbeatTask struct {
 	lastResponse atomic.Int64
 	mayStop      atomic.Bool
 	healthAdvice atomic.Pointer[metasrvpb.HealthAdvice]
+	// dataVersion is the last one that metasrv has sent, or 0.
+	dataVersion atomic.Uint32
 
 	client *Client
 	cfg    HeartbeatConfig
@@ -398,6 +402,10 @@ func (t *HeartbeatTask) currentInterval() time.Duration {
 // MayReportFullDisk reports whether the metasrv leader acts on NodeStat.DiskFull. Otherwise a node
 // with a full disk must omit its replicas.
 func (t *HeartbeatTask) MayReportFullDisk() bool { return t.serverSendsTime.Load() }
+
+// DataVersion returns the data version with which the node's region leaders may log writes. It is 1
+// until metasrv names another one.
+func (t *HeartbeatTask) DataVersion() uint32 { return max(1, t.dataVersion.Load()) }
 
 // HealthAdvice returns the last response to HeartbeatReport.Health, or nil. Its exclusions end with
 // the stream.

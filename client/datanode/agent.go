@@ -28,6 +28,14 @@ type AgentConfig struct {
 	// Version is the version of the program. Labels locate the node, such as zone=a.
 	Version string
 	Labels  map[string]string
+	// Build identifies the executable. Package replicated finds it by itself, from Version and a
+	// checksum. Set it only to give one name to executables that apply all writes alike, such as
+	// those of one release for two architectures.
+	Build string
+	// DataVersions declares the versions of its commands and snapshots that the program supports.
+	DataVersions DataVersions
+	// ReportProgram returns the ProgramReport for a heartbeat. Package replicated sets it.
+	ReportProgram func() *metasrvpb.ProgramReport
 	// Capacity defaults to the size of the disk, and the cores and memory of a resources.Meter.
 	Capacity *metasrvpb.Capacity
 	// Units counts the load of the replicas.
@@ -78,7 +86,7 @@ func NewAgent(c *client.Client, folder *Folder, cfg AgentConfig) *Agent {
 		Peer: &metasrvpb.Peer{Id: uint64(folder.Node()), Addr: cfg.Addr}, ClusterID: folder.ClusterID(), AwaitOwnCluster: cfg.AwaitOwnCluster,
 		NodeInfo: &metasrvpb.NodeInfo{
 			Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, Version: cfg.Version, Labels: cfg.Labels, StorageUuid: folder.StorageUUID(),
-			Capacity: cmp.Or(cfg.Capacity, capacity),
+			Capacity: cmp.Or(cfg.Capacity, capacity), Build: cfg.Build, DataVersions: cfg.DataVersions.Proto(),
 		},
 		Interval: cfg.Interval, Units: cfg.Units, Keeper: a.Leases, LeaseFreeWrites: true, InstructionWorkers: instructionWorkers,
 		Collect: a.collect, OnRegistered: a.start, StorageIncarnation: folder.incarnation,
@@ -106,6 +114,9 @@ func (a *Agent) collect(ctx context.Context) (client.HeartbeatReport, error) {
 	}
 	if count := a.folder.rollbacks.Load(); count > 0 {
 		report.NodeStat.Rollbacks, report.NodeStat.RollbackPath = count, strings.ToValidUTF8(a.folder.rollbackPath(), "?")
+	}
+	if a.cfg.ReportProgram != nil {
+		report.Program = a.cfg.ReportProgram()
 	}
 	a.meter.FillNodeStat(report.NodeStat)
 	if a.cfg.FillNodeStat != nil {

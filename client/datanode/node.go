@@ -126,7 +126,7 @@ func (c *Config) Validate() error {
 	case err != nil || port == "" || port == "0":
 		return metasrv.InvalidArgument("addr", "is %q, but must be the host:port that other nodes dial", c.Addr)
 	}
-	return nil
+	return c.DataVersions.validate()
 }
 
 // Node is a datanode with replicas of type R. It keeps their roles, epochs and table definitions in
@@ -218,6 +218,9 @@ func (n *Node[R]) Client() *client.Client { return n.client }
 
 // CopyLimiter returns the rate limit that metasrv sets for filling learners. See Progress.Backlog.
 func (n *Node[R]) CopyLimiter() *client.CopyLimiter { return n.agent.Heartbeats.CopyLimiter() }
+
+// DataVersion returns the data version with which the node's region leaders may log writes.
+func (n *Node[R]) DataVersion() uint32 { return n.agent.Heartbeats.DataVersion() }
 
 // ExpiryTime is client.RegionKeeper.ExpiryTime for a replica whose schema has the given version.
 func (n *Node[R]) ExpiryTime(region metasrv.RegionID, schemaVersion uint64) (time.Time, bool) {

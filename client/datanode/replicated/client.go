@@ -111,6 +111,17 @@ func fixed(data []byte) Encoder {
 // WriteWithSchema is like Write. A SchemaMachine applies the value under the schema that encode
 // got, or under a later one that has only added columns or changed options.
 func (c *Client) WriteWithSchema(ctx context.Context, table, key string, encode Encoder) (result []byte, err error) {
+	return c.WriteWithSchemaAndVersion(ctx, table, key, encode, 0)
+}
+
+// WriteWithVersion is like Write for a value that needs at least the given data version. While the
+// region has a lower one, it returns ErrDataVersion, and the write has no effect.
+func (c *Client) WriteWithVersion(ctx context.Context, table, key string, value []byte, dataVersion uint32) (result []byte, err error) {
+	return c.WriteWithSchemaAndVersion(ctx, table, key, fixed(value), dataVersion)
+}
+
+// WriteWithSchemaAndVersion combines WriteWithSchema and WriteWithVersion.
+func (c *Client) WriteWithSchemaAndVersion(ctx context.Context, table, key string, encode Encoder, dataVersion uint32) (result []byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, writeids.Lifetime/2)
 	defer cancel()
 	id, stamps := []byte(rand.Text()), writeStamps{clocks: c.clocks, began: time.Now()}
@@ -119,8 +130,9 @@ func (c *Client) WriteWithSchema(ctx context.Context, table, key string, encode 
 			return err
 		}
 		request := &datanodepb.WriteRequest{Route: route, Key: []byte(key), Value: value, WriteId: id, BeganMs: stamps.next(route.GetNodeId())}
+		requireDataVersion(request, dataVersion)
 		resp := &datanodepb.WriteResponse{}
-		err := c.writes.Invoke(ctx, conn, request, resp)
+		err := explainVersionRefusal(request, c.writes.Invoke(ctx, conn, request, resp))
 		result = resp.GetResult()
 		return stamps.check(request, err)
 	})
@@ -205,7 +217,7 @@ func (c *Client) sender(t *throttle, encode Encoder, call nodeCall) frontend.Sch
 			return throttled
 		}
 		mayBeStored = t == c.writeThrottle
-		for _, known := range []*metasrv.Error{ErrRefused, ErrResultLost, metasrv.ErrNodeLacksAbility} {
+		for _, known := range []*metasrv.Error{ErrRefused, ErrResultLost, ErrDataVersion, metasrv.ErrNodeLacksAbility} {
 			if client.Reason(err) == known.Reason {
 				return known.With("%s", status.Convert(err).Message())
 			}

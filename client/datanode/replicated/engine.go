@@ -86,6 +86,10 @@ type Batch struct {
 	// Schema is set for a SchemaEngine.
 	Schema *metasrvpb.TableSchema
 	Writes []Write
+	// DataVersion is the version under whose rules the writes are applied, and the rows are stored.
+	// It never falls, and rises at the same place in the log on each replica. If the program declares
+	// versions, a machine gets an empty batch with the version of a snapshot before its first Load.
+	DataVersion uint32
 }
 
 // Write is a request of Client.Write. Value must not be modified.
@@ -103,6 +107,8 @@ type Read struct {
 	Query []byte
 	// Schema is set for a SchemaEngine.
 	Schema *metasrvpb.TableSchema
+	// DataVersion is the version of the last Batch.
+	DataVersion uint32
 }
 
 // Row is a part of the state of a key. A key may have several, each of up to MaxWriteBytes.

@@ -106,6 +106,7 @@ func (n *Node[R]) heartbeatConfig() client.HeartbeatConfig {
 			Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, Version: n.cfg.Version, Labels: n.cfg.Labels,
 			Capacity: cmp.Or(n.cfg.Capacity, n.meter.Capacity()), SharedStoreId: n.storeID, SharedStoreLocation: n.cfg.storeLocation(),
 			Abilities: []metasrvpb.Ability{metasrvpb.Ability_ABILITY_SHARED_STORAGE},
+			Build:     n.cfg.Build, DataVersions: n.cfg.DataVersions.Proto(),
 			// Each process is new storage, so that it inherits no epoch.
 			StorageUuid: uuid.NewString(),
 		},

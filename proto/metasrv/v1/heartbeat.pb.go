@@ -212,8 +212,10 @@ type HeartbeatRequest struct {
 	Demand *DemandReport `protobuf:"bytes,47,opt,name=demand,proto3" json:"demand,omitempty"`
 	// The outcomes of HeartbeatResponse.store_tasks.
 	StoreTaskResults []*StoreTaskResult `protobuf:"bytes,48,rep,name=store_task_results,json=storeTaskResults,proto3" json:"store_task_results,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Each report with a node_stat replaces the previous one. Absent: there is nothing to report.
+	Program       *ProgramReport `protobuf:"bytes,49,opt,name=program,proto3" json:"program,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HeartbeatRequest) Reset() {
@@ -466,6 +468,13 @@ func (x *HeartbeatRequest) GetDemand() *DemandReport {
 func (x *HeartbeatRequest) GetStoreTaskResults() []*StoreTaskResult {
 	if x != nil {
 		return x.StoreTaskResults
+	}
+	return nil
+}
+
+func (x *HeartbeatRequest) GetProgram() *ProgramReport {
+	if x != nil {
+		return x.Program
 	}
 	return nil
 }
@@ -1916,8 +1925,13 @@ type NodeInfo struct {
 	// Where that store is, such as s3://BUCKET/PREFIX. Optional, and without credentials. A copy of a
 	// store has the same id, so a node is refused while a live node of its store names another location.
 	SharedStoreLocation string `protobuf:"bytes,25,opt,name=shared_store_location,json=sharedStoreLocation,proto3" json:"shared_store_location,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// Identifies the executable of a datanode. Two builds may differ in the writes that they refuse.
+	// Recorded from cluster version 6 on.
+	Build string `protobuf:"bytes,26,opt,name=build,proto3" json:"build,omitempty"`
+	// Absent: only version 1. Recorded from cluster version 6 on.
+	DataVersions  *DataVersionRange `protobuf:"bytes,27,opt,name=data_versions,json=dataVersions,proto3" json:"data_versions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeInfo) Reset() {
@@ -2039,6 +2053,20 @@ func (x *NodeInfo) GetSharedStoreLocation() string {
 		return x.SharedStoreLocation
 	}
 	return ""
+}
+
+func (x *NodeInfo) GetBuild() string {
+	if x != nil {
+		return x.Build
+	}
+	return ""
+}
+
+func (x *NodeInfo) GetDataVersions() *DataVersionRange {
+	if x != nil {
+		return x.DataVersions
+	}
+	return nil
 }
 
 // Capacity is what a node can serve. 0: unknown.
@@ -2244,7 +2272,10 @@ type HeartbeatResponse struct {
 	// Only for datanodes that send a DemandReport. If it is absent, the node keeps its shares.
 	LimitShares *LimitShares `protobuf:"bytes,43,opt,name=limit_shares,json=limitShares,proto3" json:"limit_shares,omitempty"`
 	// Only for datanodes with a shared store.
-	StoreTasks    []*StoreTask `protobuf:"bytes,44,rep,name=store_tasks,json=storeTasks,proto3" json:"store_tasks,omitempty"`
+	StoreTasks []*StoreTask `protobuf:"bytes,44,rep,name=store_tasks,json=storeTasks,proto3" json:"store_tasks,omitempty"`
+	// The data version of the datanode's pool, with which its region leaders log new writes. 0: the
+	// node keeps the last value, which is 1 at first.
+	DataVersion   uint32 `protobuf:"varint,45,opt,name=data_version,json=dataVersion,proto3" json:"data_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2438,6 +2469,13 @@ func (x *HeartbeatResponse) GetStoreTasks() []*StoreTask {
 		return x.StoreTasks
 	}
 	return nil
+}
+
+func (x *HeartbeatResponse) GetDataVersion() uint32 {
+	if x != nil {
+		return x.DataVersion
+	}
+	return 0
 }
 
 // Instruction tells a node to change a replica. It follows from the replicated state, and is
@@ -3852,7 +3890,7 @@ var File_metasrv_v1_heartbeat_proto protoreflect.FileDescriptor
 const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\n" +
 	"\x1ametasrv/v1/heartbeat.proto\x12\n" +
-	"metasrv.v1\x1a\x15metasrv/v1/fork.proto\x1a\x17metasrv/v1/header.proto\x1a\x1emetasrv/v1/health_report.proto\x1a\x1bmetasrv/v1/key_sample.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x1dmetasrv/v1/shared_store.proto\x1a\x16metasrv/v1/table.proto\x1a\x1cmetasrv/v1/table_limit.proto\x1a\x1dmetasrv/v1/verification.proto\"\xe6\f\n" +
+	"metasrv.v1\x1a\x15metasrv/v1/fork.proto\x1a\x17metasrv/v1/header.proto\x1a\x1emetasrv/v1/health_report.proto\x1a\x1bmetasrv/v1/key_sample.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x18metasrv/v1/program.proto\x1a\x1dmetasrv/v1/shared_store.proto\x1a\x16metasrv/v1/table.proto\x1a\x1cmetasrv/v1/table_limit.proto\x1a\x1dmetasrv/v1/verification.proto\"\x9b\r\n" +
 	"\x10HeartbeatRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12$\n" +
 	"\x04peer\x18\x02 \x01(\v2\x10.metasrv.v1.PeerR\x04peer\x12\x1b\n" +
@@ -3888,7 +3926,8 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x06health\x18- \x01(\v2\x18.metasrv.v1.HealthReportR\x06health\x12.\n" +
 	"\x06hashes\x18. \x01(\v2\x16.metasrv.v1.HashReportR\x06hashes\x120\n" +
 	"\x06demand\x18/ \x01(\v2\x18.metasrv.v1.DemandReportR\x06demand\x12I\n" +
-	"\x12store_task_results\x180 \x03(\v2\x1b.metasrv.v1.StoreTaskResultR\x10storeTaskResultsB\t\n" +
+	"\x12store_task_results\x180 \x03(\v2\x1b.metasrv.v1.StoreTaskResultR\x10storeTaskResults\x123\n" +
+	"\aprogram\x181 \x01(\v2\x19.metasrv.v1.ProgramReportR\aprogramB\t\n" +
 	"\a_digestB\x16\n" +
 	"\x14_storage_incarnation\"G\n" +
 	"\vLeasePolicy\x12\x19\n" +
@@ -4024,7 +4063,7 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\n" +
 	"is_learner\x18\x03 \x01(\bR\tisLearner\x12\x1b\n" +
 	"\tlog_epoch\x18\x14 \x01(\x04R\blogEpoch\x12!\n" +
-	"\flog_sequence\x18\x15 \x01(\x04R\vlogSequence\"\x9e\x05\n" +
+	"\flog_sequence\x18\x15 \x01(\x04R\vlogSequence\"\xf7\x05\n" +
 	"\bNodeInfo\x12(\n" +
 	"\x04role\x18\x01 \x01(\x0e2\x14.metasrv.v1.NodeRoleR\x04role\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x128\n" +
@@ -4038,7 +4077,9 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\tabilities\x18\x16 \x03(\x0e2\x13.metasrv.v1.AbilityR\tabilities\x12\x1c\n" +
 	"\tephemeral\x18\x17 \x01(\bR\tephemeral\x12&\n" +
 	"\x0fshared_store_id\x18\x18 \x01(\x04R\rsharedStoreId\x122\n" +
-	"\x15shared_store_location\x18\x19 \x01(\tR\x13sharedStoreLocation\x1a9\n" +
+	"\x15shared_store_location\x18\x19 \x01(\tR\x13sharedStoreLocation\x12\x14\n" +
+	"\x05build\x18\x1a \x01(\tR\x05build\x12A\n" +
+	"\rdata_versions\x18\x1b \x01(\v2\x1c.metasrv.v1.DataVersionRangeR\fdataVersions\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a8\n" +
@@ -4058,7 +4099,7 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error\"\xd4\b\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"\xf7\b\n" +
 	"\x11HeartbeatResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12\x18\n" +
 	"\apayload\x18\x02 \x03(\fR\apayload\x12\x1a\n" +
@@ -4085,7 +4126,8 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\fstart_hashes\x18* \x03(\v2\x15.metasrv.v1.StartHashR\vstartHashes\x12:\n" +
 	"\flimit_shares\x18+ \x01(\v2\x17.metasrv.v1.LimitSharesR\vlimitShares\x126\n" +
 	"\vstore_tasks\x18, \x03(\v2\x15.metasrv.v1.StoreTaskR\n" +
-	"storeTasksB\t\n" +
+	"storeTasks\x12!\n" +
+	"\fdata_version\x18- \x01(\rR\vdataVersionB\t\n" +
 	"\a_digest\"\xe9\x05\n" +
 	"\vInstruction\x129\n" +
 	"\vdrop_region\x18\x01 \x01(\v2\x16.metasrv.v1.DropRegionH\x00R\n" +
@@ -4282,20 +4324,22 @@ var file_metasrv_v1_heartbeat_proto_goTypes = []any{
 	(*HashReport)(nil),           // 51: metasrv.v1.HashReport
 	(*DemandReport)(nil),         // 52: metasrv.v1.DemandReport
 	(*StoreTaskResult)(nil),      // 53: metasrv.v1.StoreTaskResult
-	(*Table)(nil),                // 54: metasrv.v1.Table
-	(*RegionKeys)(nil),           // 55: metasrv.v1.RegionKeys
-	(*Fork)(nil),                 // 56: metasrv.v1.Fork
-	(*TableName)(nil),            // 57: metasrv.v1.TableName
-	(Ability)(0),                 // 58: metasrv.v1.Ability
-	(*ResponseHeader)(nil),       // 59: metasrv.v1.ResponseHeader
-	(*SampleKeys)(nil),           // 60: metasrv.v1.SampleKeys
-	(*HealthAdvice)(nil),         // 61: metasrv.v1.HealthAdvice
-	(*StartHash)(nil),            // 62: metasrv.v1.StartHash
-	(*LimitShares)(nil),          // 63: metasrv.v1.LimitShares
-	(*StoreTask)(nil),            // 64: metasrv.v1.StoreTask
-	(*SetSchema)(nil),            // 65: metasrv.v1.SetSchema
-	(*Lineage)(nil),              // 66: metasrv.v1.Lineage
-	(*Region)(nil),               // 67: metasrv.v1.Region
+	(*ProgramReport)(nil),        // 54: metasrv.v1.ProgramReport
+	(*Table)(nil),                // 55: metasrv.v1.Table
+	(*RegionKeys)(nil),           // 56: metasrv.v1.RegionKeys
+	(*Fork)(nil),                 // 57: metasrv.v1.Fork
+	(*TableName)(nil),            // 58: metasrv.v1.TableName
+	(Ability)(0),                 // 59: metasrv.v1.Ability
+	(*DataVersionRange)(nil),     // 60: metasrv.v1.DataVersionRange
+	(*ResponseHeader)(nil),       // 61: metasrv.v1.ResponseHeader
+	(*SampleKeys)(nil),           // 62: metasrv.v1.SampleKeys
+	(*HealthAdvice)(nil),         // 63: metasrv.v1.HealthAdvice
+	(*StartHash)(nil),            // 64: metasrv.v1.StartHash
+	(*LimitShares)(nil),          // 65: metasrv.v1.LimitShares
+	(*StoreTask)(nil),            // 66: metasrv.v1.StoreTask
+	(*SetSchema)(nil),            // 67: metasrv.v1.SetSchema
+	(*Lineage)(nil),              // 68: metasrv.v1.Lineage
+	(*Region)(nil),               // 69: metasrv.v1.Region
 }
 var file_metasrv_v1_heartbeat_proto_depIdxs = []int32{
 	46, // 0: metasrv.v1.HeartbeatRequest.header:type_name -> metasrv.v1.RequestHeader
@@ -4318,84 +4362,86 @@ var file_metasrv_v1_heartbeat_proto_depIdxs = []int32{
 	51, // 17: metasrv.v1.HeartbeatRequest.hashes:type_name -> metasrv.v1.HashReport
 	52, // 18: metasrv.v1.HeartbeatRequest.demand:type_name -> metasrv.v1.DemandReport
 	53, // 19: metasrv.v1.HeartbeatRequest.store_task_results:type_name -> metasrv.v1.StoreTaskResult
-	47, // 20: metasrv.v1.WrongAddress.peer:type_name -> metasrv.v1.Peer
-	54, // 21: metasrv.v1.TableDescription.definition:type_name -> metasrv.v1.Table
-	7,  // 22: metasrv.v1.TableDescription.replicas:type_name -> metasrv.v1.ReplicaDescription
-	24, // 23: metasrv.v1.ReplicaDescription.config:type_name -> metasrv.v1.RegionConfig
-	55, // 24: metasrv.v1.ReplicaDescription.keys:type_name -> metasrv.v1.RegionKeys
-	47, // 25: metasrv.v1.GroupStatus.writer:type_name -> metasrv.v1.Peer
-	10, // 26: metasrv.v1.GroupStatus.members:type_name -> metasrv.v1.GroupMember
-	47, // 27: metasrv.v1.GroupMember.peer:type_name -> metasrv.v1.Peer
-	56, // 28: metasrv.v1.InSyncChange.fork:type_name -> metasrv.v1.Fork
-	12, // 29: metasrv.v1.InSyncResult.change:type_name -> metasrv.v1.InSyncChange
-	42, // 30: metasrv.v1.NodeStat.attrs:type_name -> metasrv.v1.NodeStat.AttrsEntry
-	57, // 31: metasrv.v1.RegionStat.table_name:type_name -> metasrv.v1.TableName
-	0,  // 32: metasrv.v1.RegionStat.role:type_name -> metasrv.v1.ReplicaRole
-	17, // 33: metasrv.v1.RegionStat.replica_states:type_name -> metasrv.v1.ReplicaState
-	43, // 34: metasrv.v1.RegionStat.attrs:type_name -> metasrv.v1.RegionStat.AttrsEntry
-	47, // 35: metasrv.v1.ReplicaStat.peer:type_name -> metasrv.v1.Peer
-	1,  // 36: metasrv.v1.NodeInfo.role:type_name -> metasrv.v1.NodeRole
-	44, // 37: metasrv.v1.NodeInfo.labels:type_name -> metasrv.v1.NodeInfo.LabelsEntry
-	45, // 38: metasrv.v1.NodeInfo.attrs:type_name -> metasrv.v1.NodeInfo.AttrsEntry
-	20, // 39: metasrv.v1.NodeInfo.capacity:type_name -> metasrv.v1.Capacity
-	58, // 40: metasrv.v1.NodeInfo.abilities:type_name -> metasrv.v1.Ability
-	59, // 41: metasrv.v1.HeartbeatResponse.header:type_name -> metasrv.v1.ResponseHeader
-	11, // 42: metasrv.v1.HeartbeatResponse.ungranted:type_name -> metasrv.v1.ReplicaRef
-	13, // 43: metasrv.v1.HeartbeatResponse.in_sync_results:type_name -> metasrv.v1.InSyncResult
-	9,  // 44: metasrv.v1.HeartbeatResponse.group:type_name -> metasrv.v1.GroupStatus
-	5,  // 45: metasrv.v1.HeartbeatResponse.describe:type_name -> metasrv.v1.DescribeTable
-	60, // 46: metasrv.v1.HeartbeatResponse.sample_keys:type_name -> metasrv.v1.SampleKeys
-	3,  // 47: metasrv.v1.HeartbeatResponse.lease_policies:type_name -> metasrv.v1.LeasePolicy
-	61, // 48: metasrv.v1.HeartbeatResponse.health_advice:type_name -> metasrv.v1.HealthAdvice
-	62, // 49: metasrv.v1.HeartbeatResponse.start_hashes:type_name -> metasrv.v1.StartHash
-	63, // 50: metasrv.v1.HeartbeatResponse.limit_shares:type_name -> metasrv.v1.LimitShares
-	64, // 51: metasrv.v1.HeartbeatResponse.store_tasks:type_name -> metasrv.v1.StoreTask
-	35, // 52: metasrv.v1.Instruction.drop_region:type_name -> metasrv.v1.DropRegion
-	26, // 53: metasrv.v1.Instruction.open_region:type_name -> metasrv.v1.OpenRegion
-	28, // 54: metasrv.v1.Instruction.close_region:type_name -> metasrv.v1.CloseRegion
-	29, // 55: metasrv.v1.Instruction.promote_region:type_name -> metasrv.v1.PromoteRegion
-	30, // 56: metasrv.v1.Instruction.demote_region:type_name -> metasrv.v1.DemoteRegion
-	31, // 57: metasrv.v1.Instruction.flush_region:type_name -> metasrv.v1.FlushRegion
-	32, // 58: metasrv.v1.Instruction.catch_up_region:type_name -> metasrv.v1.CatchUpRegion
-	33, // 59: metasrv.v1.Instruction.add_learner:type_name -> metasrv.v1.AddLearner
-	34, // 60: metasrv.v1.Instruction.invalidate_caches:type_name -> metasrv.v1.InvalidateCaches
-	65, // 61: metasrv.v1.Instruction.set_schema:type_name -> metasrv.v1.SetSchema
-	27, // 62: metasrv.v1.Instruction.open_shared_regions:type_name -> metasrv.v1.OpenSharedRegions
-	25, // 63: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
-	66, // 64: metasrv.v1.RegionConfig.lineage:type_name -> metasrv.v1.Lineage
-	56, // 65: metasrv.v1.RegionConfig.forks:type_name -> metasrv.v1.Fork
-	47, // 66: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
-	24, // 67: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
-	54, // 68: metasrv.v1.OpenSharedRegions.table:type_name -> metasrv.v1.Table
-	24, // 69: metasrv.v1.OpenSharedRegions.configs:type_name -> metasrv.v1.RegionConfig
-	24, // 70: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 71: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 72: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
-	24, // 73: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
-	54, // 74: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
-	67, // 75: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
-	56, // 76: metasrv.v1.DropRegion.forks:type_name -> metasrv.v1.Fork
-	46, // 77: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
-	59, // 78: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
-	47, // 79: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
-	46, // 80: metasrv.v1.AssignNodeIdRequest.header:type_name -> metasrv.v1.RequestHeader
-	1,  // 81: metasrv.v1.AssignNodeIdRequest.role:type_name -> metasrv.v1.NodeRole
-	59, // 82: metasrv.v1.AssignNodeIdResponse.header:type_name -> metasrv.v1.ResponseHeader
-	46, // 83: metasrv.v1.CheckCatchUpRequest.header:type_name -> metasrv.v1.RequestHeader
-	59, // 84: metasrv.v1.CheckCatchUpResponse.header:type_name -> metasrv.v1.ResponseHeader
-	2,  // 85: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
-	36, // 86: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
-	38, // 87: metasrv.v1.Heartbeat.AssignNodeId:input_type -> metasrv.v1.AssignNodeIdRequest
-	40, // 88: metasrv.v1.Heartbeat.CheckCatchUp:input_type -> metasrv.v1.CheckCatchUpRequest
-	22, // 89: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
-	37, // 90: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
-	39, // 91: metasrv.v1.Heartbeat.AssignNodeId:output_type -> metasrv.v1.AssignNodeIdResponse
-	41, // 92: metasrv.v1.Heartbeat.CheckCatchUp:output_type -> metasrv.v1.CheckCatchUpResponse
-	89, // [89:93] is the sub-list for method output_type
-	85, // [85:89] is the sub-list for method input_type
-	85, // [85:85] is the sub-list for extension type_name
-	85, // [85:85] is the sub-list for extension extendee
-	0,  // [0:85] is the sub-list for field type_name
+	54, // 20: metasrv.v1.HeartbeatRequest.program:type_name -> metasrv.v1.ProgramReport
+	47, // 21: metasrv.v1.WrongAddress.peer:type_name -> metasrv.v1.Peer
+	55, // 22: metasrv.v1.TableDescription.definition:type_name -> metasrv.v1.Table
+	7,  // 23: metasrv.v1.TableDescription.replicas:type_name -> metasrv.v1.ReplicaDescription
+	24, // 24: metasrv.v1.ReplicaDescription.config:type_name -> metasrv.v1.RegionConfig
+	56, // 25: metasrv.v1.ReplicaDescription.keys:type_name -> metasrv.v1.RegionKeys
+	47, // 26: metasrv.v1.GroupStatus.writer:type_name -> metasrv.v1.Peer
+	10, // 27: metasrv.v1.GroupStatus.members:type_name -> metasrv.v1.GroupMember
+	47, // 28: metasrv.v1.GroupMember.peer:type_name -> metasrv.v1.Peer
+	57, // 29: metasrv.v1.InSyncChange.fork:type_name -> metasrv.v1.Fork
+	12, // 30: metasrv.v1.InSyncResult.change:type_name -> metasrv.v1.InSyncChange
+	42, // 31: metasrv.v1.NodeStat.attrs:type_name -> metasrv.v1.NodeStat.AttrsEntry
+	58, // 32: metasrv.v1.RegionStat.table_name:type_name -> metasrv.v1.TableName
+	0,  // 33: metasrv.v1.RegionStat.role:type_name -> metasrv.v1.ReplicaRole
+	17, // 34: metasrv.v1.RegionStat.replica_states:type_name -> metasrv.v1.ReplicaState
+	43, // 35: metasrv.v1.RegionStat.attrs:type_name -> metasrv.v1.RegionStat.AttrsEntry
+	47, // 36: metasrv.v1.ReplicaStat.peer:type_name -> metasrv.v1.Peer
+	1,  // 37: metasrv.v1.NodeInfo.role:type_name -> metasrv.v1.NodeRole
+	44, // 38: metasrv.v1.NodeInfo.labels:type_name -> metasrv.v1.NodeInfo.LabelsEntry
+	45, // 39: metasrv.v1.NodeInfo.attrs:type_name -> metasrv.v1.NodeInfo.AttrsEntry
+	20, // 40: metasrv.v1.NodeInfo.capacity:type_name -> metasrv.v1.Capacity
+	59, // 41: metasrv.v1.NodeInfo.abilities:type_name -> metasrv.v1.Ability
+	60, // 42: metasrv.v1.NodeInfo.data_versions:type_name -> metasrv.v1.DataVersionRange
+	61, // 43: metasrv.v1.HeartbeatResponse.header:type_name -> metasrv.v1.ResponseHeader
+	11, // 44: metasrv.v1.HeartbeatResponse.ungranted:type_name -> metasrv.v1.ReplicaRef
+	13, // 45: metasrv.v1.HeartbeatResponse.in_sync_results:type_name -> metasrv.v1.InSyncResult
+	9,  // 46: metasrv.v1.HeartbeatResponse.group:type_name -> metasrv.v1.GroupStatus
+	5,  // 47: metasrv.v1.HeartbeatResponse.describe:type_name -> metasrv.v1.DescribeTable
+	62, // 48: metasrv.v1.HeartbeatResponse.sample_keys:type_name -> metasrv.v1.SampleKeys
+	3,  // 49: metasrv.v1.HeartbeatResponse.lease_policies:type_name -> metasrv.v1.LeasePolicy
+	63, // 50: metasrv.v1.HeartbeatResponse.health_advice:type_name -> metasrv.v1.HealthAdvice
+	64, // 51: metasrv.v1.HeartbeatResponse.start_hashes:type_name -> metasrv.v1.StartHash
+	65, // 52: metasrv.v1.HeartbeatResponse.limit_shares:type_name -> metasrv.v1.LimitShares
+	66, // 53: metasrv.v1.HeartbeatResponse.store_tasks:type_name -> metasrv.v1.StoreTask
+	35, // 54: metasrv.v1.Instruction.drop_region:type_name -> metasrv.v1.DropRegion
+	26, // 55: metasrv.v1.Instruction.open_region:type_name -> metasrv.v1.OpenRegion
+	28, // 56: metasrv.v1.Instruction.close_region:type_name -> metasrv.v1.CloseRegion
+	29, // 57: metasrv.v1.Instruction.promote_region:type_name -> metasrv.v1.PromoteRegion
+	30, // 58: metasrv.v1.Instruction.demote_region:type_name -> metasrv.v1.DemoteRegion
+	31, // 59: metasrv.v1.Instruction.flush_region:type_name -> metasrv.v1.FlushRegion
+	32, // 60: metasrv.v1.Instruction.catch_up_region:type_name -> metasrv.v1.CatchUpRegion
+	33, // 61: metasrv.v1.Instruction.add_learner:type_name -> metasrv.v1.AddLearner
+	34, // 62: metasrv.v1.Instruction.invalidate_caches:type_name -> metasrv.v1.InvalidateCaches
+	67, // 63: metasrv.v1.Instruction.set_schema:type_name -> metasrv.v1.SetSchema
+	27, // 64: metasrv.v1.Instruction.open_shared_regions:type_name -> metasrv.v1.OpenSharedRegions
+	25, // 65: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
+	68, // 66: metasrv.v1.RegionConfig.lineage:type_name -> metasrv.v1.Lineage
+	57, // 67: metasrv.v1.RegionConfig.forks:type_name -> metasrv.v1.Fork
+	47, // 68: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
+	24, // 69: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
+	55, // 70: metasrv.v1.OpenSharedRegions.table:type_name -> metasrv.v1.Table
+	24, // 71: metasrv.v1.OpenSharedRegions.configs:type_name -> metasrv.v1.RegionConfig
+	24, // 72: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 73: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 74: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
+	24, // 75: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
+	55, // 76: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
+	69, // 77: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
+	57, // 78: metasrv.v1.DropRegion.forks:type_name -> metasrv.v1.Fork
+	46, // 79: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
+	61, // 80: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
+	47, // 81: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
+	46, // 82: metasrv.v1.AssignNodeIdRequest.header:type_name -> metasrv.v1.RequestHeader
+	1,  // 83: metasrv.v1.AssignNodeIdRequest.role:type_name -> metasrv.v1.NodeRole
+	61, // 84: metasrv.v1.AssignNodeIdResponse.header:type_name -> metasrv.v1.ResponseHeader
+	46, // 85: metasrv.v1.CheckCatchUpRequest.header:type_name -> metasrv.v1.RequestHeader
+	61, // 86: metasrv.v1.CheckCatchUpResponse.header:type_name -> metasrv.v1.ResponseHeader
+	2,  // 87: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
+	36, // 88: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
+	38, // 89: metasrv.v1.Heartbeat.AssignNodeId:input_type -> metasrv.v1.AssignNodeIdRequest
+	40, // 90: metasrv.v1.Heartbeat.CheckCatchUp:input_type -> metasrv.v1.CheckCatchUpRequest
+	22, // 91: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
+	37, // 92: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
+	39, // 93: metasrv.v1.Heartbeat.AssignNodeId:output_type -> metasrv.v1.AssignNodeIdResponse
+	41, // 94: metasrv.v1.Heartbeat.CheckCatchUp:output_type -> metasrv.v1.CheckCatchUpResponse
+	91, // [91:95] is the sub-list for method output_type
+	87, // [87:91] is the sub-list for method input_type
+	87, // [87:87] is the sub-list for extension type_name
+	87, // [87:87] is the sub-list for extension extendee
+	0,  // [0:87] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_heartbeat_proto_init() }
@@ -4409,6 +4455,7 @@ func file_metasrv_v1_heartbeat_proto_init() {
 	file_metasrv_v1_key_sample_proto_init()
 	file_metasrv_v1_lineage_proto_init()
 	file_metasrv_v1_method_spec_proto_init()
+	file_metasrv_v1_program_proto_init()
 	file_metasrv_v1_shared_store_proto_init()
 	file_metasrv_v1_table_proto_init()
 	file_metasrv_v1_table_limit_proto_init()

@@ -353,7 +353,10 @@ type WriteRequest struct {
 	WriteId []byte `protobuf:"bytes,4,opt,name=write_id,json=writeId,proto3" json:"write_id,omitempty"`
 	// Unix time of the first attempt, on the datanode's clock. 0: unknown. A datanode may refuse an
 	// attempt that is so late that it could have forgotten write_id, with a ClockReading.
-	BeganMs       int64 `protobuf:"varint,5,opt,name=began_ms,json=beganMs,proto3" json:"began_ms,omitempty"`
+	BeganMs int64 `protobuf:"varint,5,opt,name=began_ms,json=beganMs,proto3" json:"began_ms,omitempty"`
+	// Replaces write_id for a write that needs a data version. So a datanode that doesn't know this
+	// field refuses the write too.
+	Versioned     *VersionedWrite `protobuf:"bytes,6,opt,name=versioned,proto3" json:"versioned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -423,6 +426,66 @@ func (x *WriteRequest) GetBeganMs() int64 {
 	return 0
 }
 
+func (x *WriteRequest) GetVersioned() *VersionedWrite {
+	if x != nil {
+		return x.Versioned
+	}
+	return nil
+}
+
+// VersionedWrite is a write that is refused with DATA_VERSION while its region has a lower data version.
+type VersionedWrite struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	DataVersion   uint32                 `protobuf:"varint,1,opt,name=data_version,json=dataVersion,proto3" json:"data_version,omitempty"`
+	WriteId       []byte                 `protobuf:"bytes,2,opt,name=write_id,json=writeId,proto3" json:"write_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VersionedWrite) Reset() {
+	*x = VersionedWrite{}
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VersionedWrite) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VersionedWrite) ProtoMessage() {}
+
+func (x *VersionedWrite) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VersionedWrite.ProtoReflect.Descriptor instead.
+func (*VersionedWrite) Descriptor() ([]byte, []int) {
+	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *VersionedWrite) GetDataVersion() uint32 {
+	if x != nil {
+		return x.DataVersion
+	}
+	return 0
+}
+
+func (x *VersionedWrite) GetWriteId() []byte {
+	if x != nil {
+		return x.WriteId
+	}
+	return nil
+}
+
 type WriteResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Result        []byte                 `protobuf:"bytes,1,opt,name=result,proto3" json:"result,omitempty"`
@@ -432,7 +495,7 @@ type WriteResponse struct {
 
 func (x *WriteResponse) Reset() {
 	*x = WriteResponse{}
-	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[5]
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -444,7 +507,7 @@ func (x *WriteResponse) String() string {
 func (*WriteResponse) ProtoMessage() {}
 
 func (x *WriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[5]
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -457,7 +520,7 @@ func (x *WriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteResponse.ProtoReflect.Descriptor instead.
 func (*WriteResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{5}
+	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *WriteResponse) GetResult() []byte {
@@ -481,7 +544,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[6]
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -493,7 +556,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[6]
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -506,7 +569,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{6}
+	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ReadRequest) GetRoute() *Route {
@@ -547,7 +610,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[7]
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -559,7 +622,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[7]
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -572,7 +635,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{7}
+	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReadResponse) GetValue() []byte {
@@ -592,7 +655,7 @@ type ClockReading struct {
 
 func (x *ClockReading) Reset() {
 	*x = ClockReading{}
-	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[8]
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -604,7 +667,7 @@ func (x *ClockReading) String() string {
 func (*ClockReading) ProtoMessage() {}
 
 func (x *ClockReading) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[8]
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -617,7 +680,7 @@ func (x *ClockReading) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClockReading.ProtoReflect.Descriptor instead.
 func (*ClockReading) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{8}
+	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ClockReading) GetUnixMs() int64 {
@@ -641,7 +704,7 @@ type ScanRequest struct {
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[9]
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -653,7 +716,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[9]
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -666,7 +729,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{9}
+	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ScanRequest) GetRoute() *Route {
@@ -708,7 +771,7 @@ type ScanResponse struct {
 
 func (x *ScanResponse) Reset() {
 	*x = ScanResponse{}
-	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[10]
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -720,7 +783,7 @@ func (x *ScanResponse) String() string {
 func (*ScanResponse) ProtoMessage() {}
 
 func (x *ScanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[10]
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -733,7 +796,7 @@ func (x *ScanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanResponse.ProtoReflect.Descriptor instead.
 func (*ScanResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{10}
+	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ScanResponse) GetRows() []*Row {
@@ -760,7 +823,7 @@ type Row struct {
 
 func (x *Row) Reset() {
 	*x = Row{}
-	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[11]
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -772,7 +835,7 @@ func (x *Row) String() string {
 func (*Row) ProtoMessage() {}
 
 func (x *Row) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[11]
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -785,7 +848,7 @@ func (x *Row) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Row.ProtoReflect.Descriptor instead.
 func (*Row) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{11}
+	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Row) GetKey() []byte {
@@ -813,7 +876,7 @@ type Calls struct {
 
 func (x *Calls) Reset() {
 	*x = Calls{}
-	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[12]
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -825,7 +888,7 @@ func (x *Calls) String() string {
 func (*Calls) ProtoMessage() {}
 
 func (x *Calls) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[12]
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -838,7 +901,7 @@ func (x *Calls) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Calls.ProtoReflect.Descriptor instead.
 func (*Calls) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{12}
+	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Calls) GetCalls() []*Call {
@@ -861,7 +924,7 @@ type Call struct {
 
 func (x *Call) Reset() {
 	*x = Call{}
-	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[13]
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -873,7 +936,7 @@ func (x *Call) String() string {
 func (*Call) ProtoMessage() {}
 
 func (x *Call) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[13]
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -886,7 +949,7 @@ func (x *Call) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Call.ProtoReflect.Descriptor instead.
 func (*Call) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{13}
+	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Call) GetId() uint64 {
@@ -943,13 +1006,17 @@ const file_metasrv_datanode_v1_datanode_proto_rawDesc = "" +
 	"\x06config\x18\x02 \x01(\v2\x18.metasrv.v1.RegionConfigR\x06config\x12'\n" +
 	"\x05table\x18\x03 \x01(\v2\x11.metasrv.v1.TableR\x05table\"9\n" +
 	"\x15CreateReplicaResponse\x12 \n" +
-	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\"\x9e\x01\n" +
+	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\"\xe1\x01\n" +
 	"\fWriteRequest\x120\n" +
 	"\x05route\x18\x01 \x01(\v2\x1a.metasrv.datanode.v1.RouteR\x05route\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x03 \x01(\fR\x05value\x12\x19\n" +
 	"\bwrite_id\x18\x04 \x01(\fR\awriteId\x12\x19\n" +
-	"\bbegan_ms\x18\x05 \x01(\x03R\abeganMs\"'\n" +
+	"\bbegan_ms\x18\x05 \x01(\x03R\abeganMs\x12A\n" +
+	"\tversioned\x18\x06 \x01(\v2#.metasrv.datanode.v1.VersionedWriteR\tversioned\"N\n" +
+	"\x0eVersionedWrite\x12!\n" +
+	"\fdata_version\x18\x01 \x01(\rR\vdataVersion\x12\x19\n" +
+	"\bwrite_id\x18\x02 \x01(\fR\awriteId\"'\n" +
 	"\rWriteResponse\x12\x16\n" +
 	"\x06result\x18\x01 \x01(\fR\x06result\"\x8e\x01\n" +
 	"\vReadRequest\x120\n" +
@@ -997,53 +1064,55 @@ func file_metasrv_datanode_v1_datanode_proto_rawDescGZIP() []byte {
 	return file_metasrv_datanode_v1_datanode_proto_rawDescData
 }
 
-var file_metasrv_datanode_v1_datanode_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_metasrv_datanode_v1_datanode_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_metasrv_datanode_v1_datanode_proto_goTypes = []any{
 	(*Route)(nil),                 // 0: metasrv.datanode.v1.Route
 	(*Ack)(nil),                   // 1: metasrv.datanode.v1.Ack
 	(*CreateReplicaRequest)(nil),  // 2: metasrv.datanode.v1.CreateReplicaRequest
 	(*CreateReplicaResponse)(nil), // 3: metasrv.datanode.v1.CreateReplicaResponse
 	(*WriteRequest)(nil),          // 4: metasrv.datanode.v1.WriteRequest
-	(*WriteResponse)(nil),         // 5: metasrv.datanode.v1.WriteResponse
-	(*ReadRequest)(nil),           // 6: metasrv.datanode.v1.ReadRequest
-	(*ReadResponse)(nil),          // 7: metasrv.datanode.v1.ReadResponse
-	(*ClockReading)(nil),          // 8: metasrv.datanode.v1.ClockReading
-	(*ScanRequest)(nil),           // 9: metasrv.datanode.v1.ScanRequest
-	(*ScanResponse)(nil),          // 10: metasrv.datanode.v1.ScanResponse
-	(*Row)(nil),                   // 11: metasrv.datanode.v1.Row
-	(*Calls)(nil),                 // 12: metasrv.datanode.v1.Calls
-	(*Call)(nil),                  // 13: metasrv.datanode.v1.Call
-	(*v1.SetSchema)(nil),          // 14: metasrv.v1.SetSchema
-	(*v1.Fork)(nil),               // 15: metasrv.v1.Fork
-	(*v1.RegionConfig)(nil),       // 16: metasrv.v1.RegionConfig
-	(*v1.Table)(nil),              // 17: metasrv.v1.Table
+	(*VersionedWrite)(nil),        // 5: metasrv.datanode.v1.VersionedWrite
+	(*WriteResponse)(nil),         // 6: metasrv.datanode.v1.WriteResponse
+	(*ReadRequest)(nil),           // 7: metasrv.datanode.v1.ReadRequest
+	(*ReadResponse)(nil),          // 8: metasrv.datanode.v1.ReadResponse
+	(*ClockReading)(nil),          // 9: metasrv.datanode.v1.ClockReading
+	(*ScanRequest)(nil),           // 10: metasrv.datanode.v1.ScanRequest
+	(*ScanResponse)(nil),          // 11: metasrv.datanode.v1.ScanResponse
+	(*Row)(nil),                   // 12: metasrv.datanode.v1.Row
+	(*Calls)(nil),                 // 13: metasrv.datanode.v1.Calls
+	(*Call)(nil),                  // 14: metasrv.datanode.v1.Call
+	(*v1.SetSchema)(nil),          // 15: metasrv.v1.SetSchema
+	(*v1.Fork)(nil),               // 16: metasrv.v1.Fork
+	(*v1.RegionConfig)(nil),       // 17: metasrv.v1.RegionConfig
+	(*v1.Table)(nil),              // 18: metasrv.v1.Table
 }
 var file_metasrv_datanode_v1_datanode_proto_depIdxs = []int32{
-	14, // 0: metasrv.datanode.v1.Route.schema:type_name -> metasrv.v1.SetSchema
-	15, // 1: metasrv.datanode.v1.Route.forks:type_name -> metasrv.v1.Fork
+	15, // 0: metasrv.datanode.v1.Route.schema:type_name -> metasrv.v1.SetSchema
+	16, // 1: metasrv.datanode.v1.Route.forks:type_name -> metasrv.v1.Fork
 	0,  // 2: metasrv.datanode.v1.CreateReplicaRequest.route:type_name -> metasrv.datanode.v1.Route
-	16, // 3: metasrv.datanode.v1.CreateReplicaRequest.config:type_name -> metasrv.v1.RegionConfig
-	17, // 4: metasrv.datanode.v1.CreateReplicaRequest.table:type_name -> metasrv.v1.Table
+	17, // 3: metasrv.datanode.v1.CreateReplicaRequest.config:type_name -> metasrv.v1.RegionConfig
+	18, // 4: metasrv.datanode.v1.CreateReplicaRequest.table:type_name -> metasrv.v1.Table
 	0,  // 5: metasrv.datanode.v1.WriteRequest.route:type_name -> metasrv.datanode.v1.Route
-	0,  // 6: metasrv.datanode.v1.ReadRequest.route:type_name -> metasrv.datanode.v1.Route
-	0,  // 7: metasrv.datanode.v1.ScanRequest.route:type_name -> metasrv.datanode.v1.Route
-	11, // 8: metasrv.datanode.v1.ScanResponse.rows:type_name -> metasrv.datanode.v1.Row
-	13, // 9: metasrv.datanode.v1.Calls.calls:type_name -> metasrv.datanode.v1.Call
-	2,  // 10: metasrv.datanode.v1.Datanode.CreateReplica:input_type -> metasrv.datanode.v1.CreateReplicaRequest
-	4,  // 11: metasrv.datanode.v1.Datanode.Write:input_type -> metasrv.datanode.v1.WriteRequest
-	6,  // 12: metasrv.datanode.v1.Datanode.Read:input_type -> metasrv.datanode.v1.ReadRequest
-	9,  // 13: metasrv.datanode.v1.Datanode.Scan:input_type -> metasrv.datanode.v1.ScanRequest
-	12, // 14: metasrv.datanode.v1.Datanode.WriteStream:input_type -> metasrv.datanode.v1.Calls
-	3,  // 15: metasrv.datanode.v1.Datanode.CreateReplica:output_type -> metasrv.datanode.v1.CreateReplicaResponse
-	5,  // 16: metasrv.datanode.v1.Datanode.Write:output_type -> metasrv.datanode.v1.WriteResponse
-	7,  // 17: metasrv.datanode.v1.Datanode.Read:output_type -> metasrv.datanode.v1.ReadResponse
-	10, // 18: metasrv.datanode.v1.Datanode.Scan:output_type -> metasrv.datanode.v1.ScanResponse
-	12, // 19: metasrv.datanode.v1.Datanode.WriteStream:output_type -> metasrv.datanode.v1.Calls
-	15, // [15:20] is the sub-list for method output_type
-	10, // [10:15] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	5,  // 6: metasrv.datanode.v1.WriteRequest.versioned:type_name -> metasrv.datanode.v1.VersionedWrite
+	0,  // 7: metasrv.datanode.v1.ReadRequest.route:type_name -> metasrv.datanode.v1.Route
+	0,  // 8: metasrv.datanode.v1.ScanRequest.route:type_name -> metasrv.datanode.v1.Route
+	12, // 9: metasrv.datanode.v1.ScanResponse.rows:type_name -> metasrv.datanode.v1.Row
+	14, // 10: metasrv.datanode.v1.Calls.calls:type_name -> metasrv.datanode.v1.Call
+	2,  // 11: metasrv.datanode.v1.Datanode.CreateReplica:input_type -> metasrv.datanode.v1.CreateReplicaRequest
+	4,  // 12: metasrv.datanode.v1.Datanode.Write:input_type -> metasrv.datanode.v1.WriteRequest
+	7,  // 13: metasrv.datanode.v1.Datanode.Read:input_type -> metasrv.datanode.v1.ReadRequest
+	10, // 14: metasrv.datanode.v1.Datanode.Scan:input_type -> metasrv.datanode.v1.ScanRequest
+	13, // 15: metasrv.datanode.v1.Datanode.WriteStream:input_type -> metasrv.datanode.v1.Calls
+	3,  // 16: metasrv.datanode.v1.Datanode.CreateReplica:output_type -> metasrv.datanode.v1.CreateReplicaResponse
+	6,  // 17: metasrv.datanode.v1.Datanode.Write:output_type -> metasrv.datanode.v1.WriteResponse
+	8,  // 18: metasrv.datanode.v1.Datanode.Read:output_type -> metasrv.datanode.v1.ReadResponse
+	11, // 19: metasrv.datanode.v1.Datanode.Scan:output_type -> metasrv.datanode.v1.ScanResponse
+	13, // 20: metasrv.datanode.v1.Datanode.WriteStream:output_type -> metasrv.datanode.v1.Calls
+	16, // [16:21] is the sub-list for method output_type
+	11, // [11:16] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_datanode_v1_datanode_proto_init() }
@@ -1058,7 +1127,7 @@ func file_metasrv_datanode_v1_datanode_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_datanode_v1_datanode_proto_rawDesc), len(file_metasrv_datanode_v1_datanode_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

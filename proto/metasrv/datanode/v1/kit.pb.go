@@ -38,9 +38,16 @@ type Entry struct {
 	// A CRC-32C of the entry and its number, made by the region leader. 0: none.
 	Checksum uint32 `protobuf:"fixed32,8,opt,name=checksum,proto3" json:"checksum,omitempty"`
 	// Each replica hashes its state here. schema is set too, so that earlier releases see no write.
-	HashState     bool `protobuf:"varint,9,opt,name=hash_state,json=hashState,proto3" json:"hash_state,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	HashState bool `protobuf:"varint,9,opt,name=hash_state,json=hashState,proto3" json:"hash_state,omitempty"`
+	// The CRC-32C of the name of the build that has logged the entry. 0 from releases up to 0.4.0.
+	Build uint32 `protobuf:"fixed32,10,opt,name=build,proto3" json:"build,omitempty"`
+	// The data version under which the entry is applied, unless an earlier entry has a higher one.
+	// 0 if that build declares no versions.
+	DataVersion uint32 `protobuf:"varint,11,opt,name=data_version,json=dataVersion,proto3" json:"data_version,omitempty"`
+	// No client learns the outcome before all in-sync replicas have recorded it.
+	OutcomeIsConfirmed bool `protobuf:"varint,12,opt,name=outcome_is_confirmed,json=outcomeIsConfirmed,proto3" json:"outcome_is_confirmed,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Entry) Reset() {
@@ -136,6 +143,27 @@ func (x *Entry) GetHashState() bool {
 	return false
 }
 
+func (x *Entry) GetBuild() uint32 {
+	if x != nil {
+		return x.Build
+	}
+	return 0
+}
+
+func (x *Entry) GetDataVersion() uint32 {
+	if x != nil {
+		return x.DataVersion
+	}
+	return 0
+}
+
+func (x *Entry) GetOutcomeIsConfirmed() bool {
+	if x != nil {
+		return x.OutcomeIsConfirmed
+	}
+	return false
+}
+
 type AppendRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Route *Route                 `protobuf:"bytes,1,opt,name=route,proto3" json:"route,omitempty"`
@@ -151,8 +179,12 @@ type AppendRequest struct {
 	Outcomes *Outcomes `protobuf:"bytes,7,opt,name=outcomes,proto3" json:"outcomes,omitempty"`
 	// The follower is not in sync, so it gives way in any difference of outcomes.
 	LeaderPrevails bool `protobuf:"varint,8,opt,name=leader_prevails,json=leaderPrevails,proto3" json:"leader_prevails,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The name of the leader's build. Empty from releases up to 0.4.0.
+	Build string `protobuf:"bytes,9,opt,name=build,proto3" json:"build,omitempty"`
+	// A refusal in outcomes may be a local fault, so the follower decides these entries by itself.
+	OutcomesAreDoubtful bool `protobuf:"varint,10,opt,name=outcomes_are_doubtful,json=outcomesAreDoubtful,proto3" json:"outcomes_are_doubtful,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *AppendRequest) Reset() {
@@ -241,6 +273,20 @@ func (x *AppendRequest) GetLeaderPrevails() bool {
 	return false
 }
 
+func (x *AppendRequest) GetBuild() string {
+	if x != nil {
+		return x.Build
+	}
+	return ""
+}
+
+func (x *AppendRequest) GetOutcomesAreDoubtful() bool {
+	if x != nil {
+		return x.OutcomesAreDoubtful
+	}
+	return false
+}
+
 type AppendResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Absent if the follower lacks the previous entry.
@@ -252,7 +298,13 @@ type AppendResponse struct {
 	// The follower's outcomes, from the same entry on as those of the request.
 	Outcomes *Outcomes `protobuf:"bytes,4,opt,name=outcomes,proto3" json:"outcomes,omitempty"`
 	// Without ack: the outcomes differ, and the follower waits to be rebuilt.
-	Diverged      bool `protobuf:"varint,5,opt,name=diverged,proto3" json:"diverged,omitempty"`
+	Diverged bool `protobuf:"varint,5,opt,name=diverged,proto3" json:"diverged,omitempty"`
+	// The name of the follower's build. Empty from releases up to 0.4.0.
+	Build string `protobuf:"bytes,6,opt,name=build,proto3" json:"build,omitempty"`
+	// With ack: the follower is blocked, and asks for a snapshot that has at least this entry.
+	SnapshotWantedThrough uint64 `protobuf:"varint,7,opt,name=snapshot_wanted_through,json=snapshotWantedThrough,proto3" json:"snapshot_wanted_through,omitempty"`
+	// The data versions that the follower supports.
+	DataVersions  *v1.DataVersionRange `protobuf:"bytes,8,opt,name=data_versions,json=dataVersions,proto3" json:"data_versions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -322,6 +374,27 @@ func (x *AppendResponse) GetDiverged() bool {
 	return false
 }
 
+func (x *AppendResponse) GetBuild() string {
+	if x != nil {
+		return x.Build
+	}
+	return ""
+}
+
+func (x *AppendResponse) GetSnapshotWantedThrough() uint64 {
+	if x != nil {
+		return x.SnapshotWantedThrough
+	}
+	return 0
+}
+
+func (x *AppendResponse) GetDataVersions() *v1.DataVersionRange {
+	if x != nil {
+		return x.DataVersions
+	}
+	return nil
+}
+
 // Outcomes says which writes a replica has refused. It has applied the other entries of the range.
 type Outcomes struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -329,8 +402,10 @@ type Outcomes struct {
 	LastSequence  uint64                 `protobuf:"varint,2,opt,name=last_sequence,json=lastSequence,proto3" json:"last_sequence,omitempty"`
 	// In rising order.
 	RefusedSequences []uint64 `protobuf:"varint,3,rep,packed,name=refused_sequences,json=refusedSequences,proto3" json:"refused_sequences,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The messages of recent refusals, for retries. In rising order.
+	Refusals      []*Refusal `protobuf:"bytes,4,rep,name=refusals,proto3" json:"refusals,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Outcomes) Reset() {
@@ -384,6 +459,148 @@ func (x *Outcomes) GetRefusedSequences() []uint64 {
 	return nil
 }
 
+func (x *Outcomes) GetRefusals() []*Refusal {
+	if x != nil {
+		return x.Refusals
+	}
+	return nil
+}
+
+// Refusal is the error with which a state machine has refused a write.
+type Refusal struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Sequence      uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	Message       []byte                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Refusal) Reset() {
+	*x = Refusal{}
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Refusal) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Refusal) ProtoMessage() {}
+
+func (x *Refusal) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
+func (*Refusal) Descriptor() ([]byte, []int) {
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Refusal) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
+}
+
+func (x *Refusal) GetMessage() []byte {
+	if x != nil {
+		return x.Message
+	}
+	return nil
+}
+
+// OutcomeRecord is a record of the file outcomes in a data folder. Its length and its CRC-32C precede
+// it, each as four bytes in big-endian order.
+type OutcomeRecord struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	RegionId  uint64                 `protobuf:"varint,1,opt,name=region_id,json=regionId,proto3" json:"region_id,omitempty"`
+	ReplicaId uint64                 `protobuf:"varint,2,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
+	// Replaces all that earlier records say about the entries after after_sequence. If those records
+	// don't reach that entry, it replaces them all.
+	Outcomes *Outcomes `protobuf:"bytes,3,opt,name=outcomes,proto3" json:"outcomes,omitempty"`
+	// The epoch of the entry last_sequence.
+	LastEpoch uint64 `protobuf:"varint,4,opt,name=last_epoch,json=lastEpoch,proto3" json:"last_epoch,omitempty"`
+	// If set, the record only has the name of a build.
+	Build         string `protobuf:"bytes,5,opt,name=build,proto3" json:"build,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OutcomeRecord) Reset() {
+	*x = OutcomeRecord{}
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OutcomeRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OutcomeRecord) ProtoMessage() {}
+
+func (x *OutcomeRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OutcomeRecord.ProtoReflect.Descriptor instead.
+func (*OutcomeRecord) Descriptor() ([]byte, []int) {
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *OutcomeRecord) GetRegionId() uint64 {
+	if x != nil {
+		return x.RegionId
+	}
+	return 0
+}
+
+func (x *OutcomeRecord) GetReplicaId() uint64 {
+	if x != nil {
+		return x.ReplicaId
+	}
+	return 0
+}
+
+func (x *OutcomeRecord) GetOutcomes() *Outcomes {
+	if x != nil {
+		return x.Outcomes
+	}
+	return nil
+}
+
+func (x *OutcomeRecord) GetLastEpoch() uint64 {
+	if x != nil {
+		return x.LastEpoch
+	}
+	return 0
+}
+
+func (x *OutcomeRecord) GetBuild() string {
+	if x != nil {
+		return x.Build
+	}
+	return ""
+}
+
 // InstallRequest is a part of a snapshot file. The first request has only the route.
 type InstallRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -395,7 +612,7 @@ type InstallRequest struct {
 
 func (x *InstallRequest) Reset() {
 	*x = InstallRequest{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[4]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -407,7 +624,7 @@ func (x *InstallRequest) String() string {
 func (*InstallRequest) ProtoMessage() {}
 
 func (x *InstallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[4]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -420,7 +637,7 @@ func (x *InstallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstallRequest.ProtoReflect.Descriptor instead.
 func (*InstallRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{4}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *InstallRequest) GetRoute() *Route {
@@ -445,7 +662,7 @@ type InstallResponse struct {
 
 func (x *InstallResponse) Reset() {
 	*x = InstallResponse{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[5]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -457,7 +674,7 @@ func (x *InstallResponse) String() string {
 func (*InstallResponse) ProtoMessage() {}
 
 func (x *InstallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[5]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -470,7 +687,7 @@ func (x *InstallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstallResponse.ProtoReflect.Descriptor instead.
 func (*InstallResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{5}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{7}
 }
 
 // SnapshotHeader begins a snapshot file, with its length as a varint. The data of the state machine
@@ -493,14 +710,16 @@ type SnapshotHeader struct {
 	// A split or merge makes this state. It counts only once the replica's log has reached it.
 	Filling bool `protobuf:"varint,7,opt,name=filling,proto3" json:"filling,omitempty"`
 	// With filling: the last entry of each source. Empty while the state is incomplete.
-	Sources       []*LogPosition `protobuf:"bytes,8,rep,name=sources,proto3" json:"sources,omitempty"`
+	Sources []*LogPosition `protobuf:"bytes,8,rep,name=sources,proto3" json:"sources,omitempty"`
+	// The data version of the state. 0: version 1.
+	DataVersion   uint32 `protobuf:"varint,9,opt,name=data_version,json=dataVersion,proto3" json:"data_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[6]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -512,7 +731,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[6]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -525,7 +744,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{6}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SnapshotHeader) GetEpoch() uint64 {
@@ -584,6 +803,13 @@ func (x *SnapshotHeader) GetSources() []*LogPosition {
 	return nil
 }
 
+func (x *SnapshotHeader) GetDataVersion() uint32 {
+	if x != nil {
+		return x.DataVersion
+	}
+	return 0
+}
+
 // AppliedWrite is the outcome of a write, which is kept for its retries.
 type AppliedWrite struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -597,7 +823,7 @@ type AppliedWrite struct {
 
 func (x *AppliedWrite) Reset() {
 	*x = AppliedWrite{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[7]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -609,7 +835,7 @@ func (x *AppliedWrite) String() string {
 func (*AppliedWrite) ProtoMessage() {}
 
 func (x *AppliedWrite) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[7]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -622,7 +848,7 @@ func (x *AppliedWrite) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppliedWrite.ProtoReflect.Descriptor instead.
 func (*AppliedWrite) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{7}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AppliedWrite) GetWriteId() []byte {
@@ -668,7 +894,7 @@ type ReplicaRecord struct {
 
 func (x *ReplicaRecord) Reset() {
 	*x = ReplicaRecord{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[8]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -680,7 +906,7 @@ func (x *ReplicaRecord) String() string {
 func (*ReplicaRecord) ProtoMessage() {}
 
 func (x *ReplicaRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[8]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -693,7 +919,7 @@ func (x *ReplicaRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaRecord.ProtoReflect.Descriptor instead.
 func (*ReplicaRecord) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{8}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReplicaRecord) GetTable() *v1.Table {
@@ -741,7 +967,7 @@ type LogPosition struct {
 
 func (x *LogPosition) Reset() {
 	*x = LogPosition{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[9]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -753,7 +979,7 @@ func (x *LogPosition) String() string {
 func (*LogPosition) ProtoMessage() {}
 
 func (x *LogPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[9]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -766,7 +992,7 @@ func (x *LogPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogPosition.ProtoReflect.Descriptor instead.
 func (*LogPosition) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{9}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LogPosition) GetEpoch() uint64 {
@@ -792,7 +1018,7 @@ type Rows struct {
 
 func (x *Rows) Reset() {
 	*x = Rows{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[10]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -804,7 +1030,7 @@ func (x *Rows) String() string {
 func (*Rows) ProtoMessage() {}
 
 func (x *Rows) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[10]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -817,7 +1043,7 @@ func (x *Rows) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rows.ProtoReflect.Descriptor instead.
 func (*Rows) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{10}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Rows) GetRows() []*Row {
@@ -837,7 +1063,7 @@ type Entries struct {
 
 func (x *Entries) Reset() {
 	*x = Entries{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[11]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -849,7 +1075,7 @@ func (x *Entries) String() string {
 func (*Entries) ProtoMessage() {}
 
 func (x *Entries) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[11]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -862,7 +1088,7 @@ func (x *Entries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entries.ProtoReflect.Descriptor instead.
 func (*Entries) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{11}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Entries) GetEntries() []*Entry {
@@ -888,7 +1114,7 @@ type LogManifest struct {
 
 func (x *LogManifest) Reset() {
 	*x = LogManifest{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[12]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -900,7 +1126,7 @@ func (x *LogManifest) String() string {
 func (*LogManifest) ProtoMessage() {}
 
 func (x *LogManifest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[12]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -913,7 +1139,7 @@ func (x *LogManifest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogManifest.ProtoReflect.Descriptor instead.
 func (*LogManifest) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{12}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *LogManifest) GetLogs() []*LogManifest_Log {
@@ -959,7 +1185,7 @@ type LogManifest_Log struct {
 
 func (x *LogManifest_Log) Reset() {
 	*x = LogManifest_Log{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[13]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -971,7 +1197,7 @@ func (x *LogManifest_Log) String() string {
 func (*LogManifest_Log) ProtoMessage() {}
 
 func (x *LogManifest_Log) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[13]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -984,7 +1210,7 @@ func (x *LogManifest_Log) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogManifest_Log.ProtoReflect.Descriptor instead.
 func (*LogManifest_Log) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{12, 0}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{14, 0}
 }
 
 func (x *LogManifest_Log) GetRegionId() uint64 {
@@ -1026,7 +1252,7 @@ var File_metasrv_datanode_v1_kit_proto protoreflect.FileDescriptor
 
 const file_metasrv_datanode_v1_kit_proto_rawDesc = "" +
 	"\n" +
-	"\x1dmetasrv/datanode/v1/kit.proto\x12\x13metasrv.datanode.v1\x1a\"metasrv/datanode/v1/datanode.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x16metasrv/v1/table.proto\"\x8c\x02\n" +
+	"\x1dmetasrv/datanode/v1/kit.proto\x12\x13metasrv.datanode.v1\x1a\"metasrv/datanode/v1/datanode.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x18metasrv/v1/program.proto\x1a\x16metasrv/v1/table.proto\"\xf7\x02\n" +
 	"\x05Entry\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
@@ -1037,7 +1263,11 @@ const file_metasrv_datanode_v1_kit_proto_rawDesc = "" +
 	"\x06schema\x18\a \x01(\v2\x17.metasrv.v1.TableSchemaR\x06schema\x12\x1a\n" +
 	"\bchecksum\x18\b \x01(\aR\bchecksum\x12\x1d\n" +
 	"\n" +
-	"hash_state\x18\t \x01(\bR\thashState\"\xfa\x02\n" +
+	"hash_state\x18\t \x01(\bR\thashState\x12\x14\n" +
+	"\x05build\x18\n" +
+	" \x01(\aR\x05build\x12!\n" +
+	"\fdata_version\x18\v \x01(\rR\vdataVersion\x120\n" +
+	"\x14outcome_is_confirmed\x18\f \x01(\bR\x12outcomeIsConfirmed\"\xc4\x03\n" +
 	"\rAppendRequest\x120\n" +
 	"\x05route\x18\x01 \x01(\v2\x1a.metasrv.datanode.v1.RouteR\x05route\x12%\n" +
 	"\x0eprevious_epoch\x18\x02 \x01(\x04R\rpreviousEpoch\x12+\n" +
@@ -1046,21 +1276,39 @@ const file_metasrv_datanode_v1_kit_proto_rawDesc = "" +
 	"\x12committed_sequence\x18\x05 \x01(\x04R\x11committedSequence\x12\x1a\n" +
 	"\bcomplete\x18\x06 \x01(\bR\bcomplete\x129\n" +
 	"\boutcomes\x18\a \x01(\v2\x1d.metasrv.datanode.v1.OutcomesR\boutcomes\x12'\n" +
-	"\x0fleader_prevails\x18\b \x01(\bR\x0eleaderPrevails\"\xe1\x01\n" +
+	"\x0fleader_prevails\x18\b \x01(\bR\x0eleaderPrevails\x12\x14\n" +
+	"\x05build\x18\t \x01(\tR\x05build\x122\n" +
+	"\x15outcomes_are_doubtful\x18\n" +
+	" \x01(\bR\x13outcomesAreDoubtful\"\xf2\x02\n" +
 	"\x0eAppendResponse\x12*\n" +
 	"\x03ack\x18\x01 \x01(\v2\x18.metasrv.datanode.v1.AckR\x03ack\x12%\n" +
 	"\x0eretry_sequence\x18\x02 \x01(\x04R\rretrySequence\x12%\n" +
 	"\x0eneeds_snapshot\x18\x03 \x01(\bR\rneedsSnapshot\x129\n" +
 	"\boutcomes\x18\x04 \x01(\v2\x1d.metasrv.datanode.v1.OutcomesR\boutcomes\x12\x1a\n" +
-	"\bdiverged\x18\x05 \x01(\bR\bdiverged\"\x83\x01\n" +
+	"\bdiverged\x18\x05 \x01(\bR\bdiverged\x12\x14\n" +
+	"\x05build\x18\x06 \x01(\tR\x05build\x126\n" +
+	"\x17snapshot_wanted_through\x18\a \x01(\x04R\x15snapshotWantedThrough\x12A\n" +
+	"\rdata_versions\x18\b \x01(\v2\x1c.metasrv.v1.DataVersionRangeR\fdataVersions\"\xbd\x01\n" +
 	"\bOutcomes\x12%\n" +
 	"\x0eafter_sequence\x18\x01 \x01(\x04R\rafterSequence\x12#\n" +
 	"\rlast_sequence\x18\x02 \x01(\x04R\flastSequence\x12+\n" +
-	"\x11refused_sequences\x18\x03 \x03(\x04R\x10refusedSequences\"V\n" +
+	"\x11refused_sequences\x18\x03 \x03(\x04R\x10refusedSequences\x128\n" +
+	"\brefusals\x18\x04 \x03(\v2\x1c.metasrv.datanode.v1.RefusalR\brefusals\"?\n" +
+	"\aRefusal\x12\x1a\n" +
+	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\fR\amessage\"\xbb\x01\n" +
+	"\rOutcomeRecord\x12\x1b\n" +
+	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
+	"\n" +
+	"replica_id\x18\x02 \x01(\x04R\treplicaId\x129\n" +
+	"\boutcomes\x18\x03 \x01(\v2\x1d.metasrv.datanode.v1.OutcomesR\boutcomes\x12\x1d\n" +
+	"\n" +
+	"last_epoch\x18\x04 \x01(\x04R\tlastEpoch\x12\x14\n" +
+	"\x05build\x18\x05 \x01(\tR\x05build\"V\n" +
 	"\x0eInstallRequest\x120\n" +
 	"\x05route\x18\x01 \x01(\v2\x1a.metasrv.datanode.v1.RouteR\x05route\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\"\x11\n" +
-	"\x0fInstallResponse\"\xd9\x02\n" +
+	"\x0fInstallResponse\"\xfc\x02\n" +
 	"\x0eSnapshotHeader\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x129\n" +
@@ -1069,7 +1317,8 @@ const file_metasrv_datanode_v1_kit_proto_rawDesc = "" +
 	"\amachine\x18\x05 \x01(\rR\amachine\x129\n" +
 	"\boutcomes\x18\x06 \x01(\v2\x1d.metasrv.datanode.v1.OutcomesR\boutcomes\x12\x18\n" +
 	"\afilling\x18\a \x01(\bR\afilling\x12:\n" +
-	"\asources\x18\b \x03(\v2 .metasrv.datanode.v1.LogPositionR\asources\"\x85\x01\n" +
+	"\asources\x18\b \x03(\v2 .metasrv.datanode.v1.LogPositionR\asources\x12!\n" +
+	"\fdata_version\x18\t \x01(\rR\vdataVersion\"\x85\x01\n" +
 	"\fAppliedWrite\x12\x19\n" +
 	"\bwrite_id\x18\x01 \x01(\fR\awriteId\x12\x17\n" +
 	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\x12\x16\n" +
@@ -1120,61 +1369,67 @@ func file_metasrv_datanode_v1_kit_proto_rawDescGZIP() []byte {
 	return file_metasrv_datanode_v1_kit_proto_rawDescData
 }
 
-var file_metasrv_datanode_v1_kit_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_metasrv_datanode_v1_kit_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_metasrv_datanode_v1_kit_proto_goTypes = []any{
-	(*Entry)(nil),           // 0: metasrv.datanode.v1.Entry
-	(*AppendRequest)(nil),   // 1: metasrv.datanode.v1.AppendRequest
-	(*AppendResponse)(nil),  // 2: metasrv.datanode.v1.AppendResponse
-	(*Outcomes)(nil),        // 3: metasrv.datanode.v1.Outcomes
-	(*InstallRequest)(nil),  // 4: metasrv.datanode.v1.InstallRequest
-	(*InstallResponse)(nil), // 5: metasrv.datanode.v1.InstallResponse
-	(*SnapshotHeader)(nil),  // 6: metasrv.datanode.v1.SnapshotHeader
-	(*AppliedWrite)(nil),    // 7: metasrv.datanode.v1.AppliedWrite
-	(*ReplicaRecord)(nil),   // 8: metasrv.datanode.v1.ReplicaRecord
-	(*LogPosition)(nil),     // 9: metasrv.datanode.v1.LogPosition
-	(*Rows)(nil),            // 10: metasrv.datanode.v1.Rows
-	(*Entries)(nil),         // 11: metasrv.datanode.v1.Entries
-	(*LogManifest)(nil),     // 12: metasrv.datanode.v1.LogManifest
-	(*LogManifest_Log)(nil), // 13: metasrv.datanode.v1.LogManifest.Log
-	(*v1.TableSchema)(nil),  // 14: metasrv.v1.TableSchema
-	(*Route)(nil),           // 15: metasrv.datanode.v1.Route
-	(*Ack)(nil),             // 16: metasrv.datanode.v1.Ack
-	(*v1.Table)(nil),        // 17: metasrv.v1.Table
-	(*v1.RegionConfig)(nil), // 18: metasrv.v1.RegionConfig
-	(v1.ReplicaRole)(0),     // 19: metasrv.v1.ReplicaRole
-	(*Row)(nil),             // 20: metasrv.datanode.v1.Row
-	(*Calls)(nil),           // 21: metasrv.datanode.v1.Calls
+	(*Entry)(nil),               // 0: metasrv.datanode.v1.Entry
+	(*AppendRequest)(nil),       // 1: metasrv.datanode.v1.AppendRequest
+	(*AppendResponse)(nil),      // 2: metasrv.datanode.v1.AppendResponse
+	(*Outcomes)(nil),            // 3: metasrv.datanode.v1.Outcomes
+	(*Refusal)(nil),             // 4: metasrv.datanode.v1.Refusal
+	(*OutcomeRecord)(nil),       // 5: metasrv.datanode.v1.OutcomeRecord
+	(*InstallRequest)(nil),      // 6: metasrv.datanode.v1.InstallRequest
+	(*InstallResponse)(nil),     // 7: metasrv.datanode.v1.InstallResponse
+	(*SnapshotHeader)(nil),      // 8: metasrv.datanode.v1.SnapshotHeader
+	(*AppliedWrite)(nil),        // 9: metasrv.datanode.v1.AppliedWrite
+	(*ReplicaRecord)(nil),       // 10: metasrv.datanode.v1.ReplicaRecord
+	(*LogPosition)(nil),         // 11: metasrv.datanode.v1.LogPosition
+	(*Rows)(nil),                // 12: metasrv.datanode.v1.Rows
+	(*Entries)(nil),             // 13: metasrv.datanode.v1.Entries
+	(*LogManifest)(nil),         // 14: metasrv.datanode.v1.LogManifest
+	(*LogManifest_Log)(nil),     // 15: metasrv.datanode.v1.LogManifest.Log
+	(*v1.TableSchema)(nil),      // 16: metasrv.v1.TableSchema
+	(*Route)(nil),               // 17: metasrv.datanode.v1.Route
+	(*Ack)(nil),                 // 18: metasrv.datanode.v1.Ack
+	(*v1.DataVersionRange)(nil), // 19: metasrv.v1.DataVersionRange
+	(*v1.Table)(nil),            // 20: metasrv.v1.Table
+	(*v1.RegionConfig)(nil),     // 21: metasrv.v1.RegionConfig
+	(v1.ReplicaRole)(0),         // 22: metasrv.v1.ReplicaRole
+	(*Row)(nil),                 // 23: metasrv.datanode.v1.Row
+	(*Calls)(nil),               // 24: metasrv.datanode.v1.Calls
 }
 var file_metasrv_datanode_v1_kit_proto_depIdxs = []int32{
-	14, // 0: metasrv.datanode.v1.Entry.schema:type_name -> metasrv.v1.TableSchema
-	15, // 1: metasrv.datanode.v1.AppendRequest.route:type_name -> metasrv.datanode.v1.Route
+	16, // 0: metasrv.datanode.v1.Entry.schema:type_name -> metasrv.v1.TableSchema
+	17, // 1: metasrv.datanode.v1.AppendRequest.route:type_name -> metasrv.datanode.v1.Route
 	0,  // 2: metasrv.datanode.v1.AppendRequest.entries:type_name -> metasrv.datanode.v1.Entry
 	3,  // 3: metasrv.datanode.v1.AppendRequest.outcomes:type_name -> metasrv.datanode.v1.Outcomes
-	16, // 4: metasrv.datanode.v1.AppendResponse.ack:type_name -> metasrv.datanode.v1.Ack
+	18, // 4: metasrv.datanode.v1.AppendResponse.ack:type_name -> metasrv.datanode.v1.Ack
 	3,  // 5: metasrv.datanode.v1.AppendResponse.outcomes:type_name -> metasrv.datanode.v1.Outcomes
-	15, // 6: metasrv.datanode.v1.InstallRequest.route:type_name -> metasrv.datanode.v1.Route
-	7,  // 7: metasrv.datanode.v1.SnapshotHeader.writes:type_name -> metasrv.datanode.v1.AppliedWrite
-	14, // 8: metasrv.datanode.v1.SnapshotHeader.schema:type_name -> metasrv.v1.TableSchema
-	3,  // 9: metasrv.datanode.v1.SnapshotHeader.outcomes:type_name -> metasrv.datanode.v1.Outcomes
-	9,  // 10: metasrv.datanode.v1.SnapshotHeader.sources:type_name -> metasrv.datanode.v1.LogPosition
-	17, // 11: metasrv.datanode.v1.ReplicaRecord.table:type_name -> metasrv.v1.Table
-	18, // 12: metasrv.datanode.v1.ReplicaRecord.config:type_name -> metasrv.v1.RegionConfig
-	19, // 13: metasrv.datanode.v1.ReplicaRecord.role:type_name -> metasrv.v1.ReplicaRole
-	20, // 14: metasrv.datanode.v1.Rows.rows:type_name -> metasrv.datanode.v1.Row
-	0,  // 15: metasrv.datanode.v1.Entries.entries:type_name -> metasrv.datanode.v1.Entry
-	13, // 16: metasrv.datanode.v1.LogManifest.logs:type_name -> metasrv.datanode.v1.LogManifest.Log
-	9,  // 17: metasrv.datanode.v1.LogManifest.Log.end:type_name -> metasrv.datanode.v1.LogPosition
-	1,  // 18: metasrv.datanode.v1.Replication.Append:input_type -> metasrv.datanode.v1.AppendRequest
-	4,  // 19: metasrv.datanode.v1.Replication.Install:input_type -> metasrv.datanode.v1.InstallRequest
-	21, // 20: metasrv.datanode.v1.Replication.AppendStream:input_type -> metasrv.datanode.v1.Calls
-	2,  // 21: metasrv.datanode.v1.Replication.Append:output_type -> metasrv.datanode.v1.AppendResponse
-	5,  // 22: metasrv.datanode.v1.Replication.Install:output_type -> metasrv.datanode.v1.InstallResponse
-	21, // 23: metasrv.datanode.v1.Replication.AppendStream:output_type -> metasrv.datanode.v1.Calls
-	21, // [21:24] is the sub-list for method output_type
-	18, // [18:21] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	19, // 6: metasrv.datanode.v1.AppendResponse.data_versions:type_name -> metasrv.v1.DataVersionRange
+	4,  // 7: metasrv.datanode.v1.Outcomes.refusals:type_name -> metasrv.datanode.v1.Refusal
+	3,  // 8: metasrv.datanode.v1.OutcomeRecord.outcomes:type_name -> metasrv.datanode.v1.Outcomes
+	17, // 9: metasrv.datanode.v1.InstallRequest.route:type_name -> metasrv.datanode.v1.Route
+	9,  // 10: metasrv.datanode.v1.SnapshotHeader.writes:type_name -> metasrv.datanode.v1.AppliedWrite
+	16, // 11: metasrv.datanode.v1.SnapshotHeader.schema:type_name -> metasrv.v1.TableSchema
+	3,  // 12: metasrv.datanode.v1.SnapshotHeader.outcomes:type_name -> metasrv.datanode.v1.Outcomes
+	11, // 13: metasrv.datanode.v1.SnapshotHeader.sources:type_name -> metasrv.datanode.v1.LogPosition
+	20, // 14: metasrv.datanode.v1.ReplicaRecord.table:type_name -> metasrv.v1.Table
+	21, // 15: metasrv.datanode.v1.ReplicaRecord.config:type_name -> metasrv.v1.RegionConfig
+	22, // 16: metasrv.datanode.v1.ReplicaRecord.role:type_name -> metasrv.v1.ReplicaRole
+	23, // 17: metasrv.datanode.v1.Rows.rows:type_name -> metasrv.datanode.v1.Row
+	0,  // 18: metasrv.datanode.v1.Entries.entries:type_name -> metasrv.datanode.v1.Entry
+	15, // 19: metasrv.datanode.v1.LogManifest.logs:type_name -> metasrv.datanode.v1.LogManifest.Log
+	11, // 20: metasrv.datanode.v1.LogManifest.Log.end:type_name -> metasrv.datanode.v1.LogPosition
+	1,  // 21: metasrv.datanode.v1.Replication.Append:input_type -> metasrv.datanode.v1.AppendRequest
+	6,  // 22: metasrv.datanode.v1.Replication.Install:input_type -> metasrv.datanode.v1.InstallRequest
+	24, // 23: metasrv.datanode.v1.Replication.AppendStream:input_type -> metasrv.datanode.v1.Calls
+	2,  // 24: metasrv.datanode.v1.Replication.Append:output_type -> metasrv.datanode.v1.AppendResponse
+	7,  // 25: metasrv.datanode.v1.Replication.Install:output_type -> metasrv.datanode.v1.InstallResponse
+	24, // 26: metasrv.datanode.v1.Replication.AppendStream:output_type -> metasrv.datanode.v1.Calls
+	24, // [24:27] is the sub-list for method output_type
+	21, // [21:24] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_datanode_v1_kit_proto_init() }
@@ -1183,14 +1438,14 @@ func file_metasrv_datanode_v1_kit_proto_init() {
 		return
 	}
 	file_metasrv_datanode_v1_datanode_proto_init()
-	file_metasrv_datanode_v1_kit_proto_msgTypes[7].OneofWrappers = []any{}
+	file_metasrv_datanode_v1_kit_proto_msgTypes[9].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_datanode_v1_kit_proto_rawDesc), len(file_metasrv_datanode_v1_kit_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
