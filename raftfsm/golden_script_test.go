@@ -90,6 +90,7 @@ func goldenScript() []goldenEntry {
 	goldenRetriesAndPools(g)
 	goldenLimits(g)
 	goldenSharedStorage(g)
+	goldenDataVersions(g)
 	return g.entries
 }
 

@@ -48,9 +48,9 @@ const (
 	goldenRoot = "testdata/golden"
 	// goldenVersion is the folder of goldenScript. -update writes only this folder, and only until
 	// it is released.
-	goldenVersion = "v5"
+	goldenVersion = "v6"
 	// goldenCommandVersion is the command version of the entries in goldenVersion.
-	goldenCommandVersion = 5
+	goldenCommandVersion = 6
 	// releasedFile is a file in the folders of released versions. These folders never change.
 	releasedFile = "RELEASED"
 	frozenAdvice = "is released and never changes: for a new command or field, raise machine.EntryVersion, goldenVersion and goldenCommandVersion"

@@ -13,7 +13,7 @@ import (
 
 // EntryVersion is the highest command version that this build can execute. New entries are written
 // at the cluster version, which stays lower until all members are upgraded.
-const EntryVersion = 5
+const EntryVersion = 6
 
 // FirstVersion is the initial command version, and the default for records without a version.
 const FirstVersion = 1

@@ -70,7 +70,8 @@ func newSchedule(seed uint64, chosen []faultKind) *schedule {
 	r := rand.New(rand.NewPCG(seed, 0))
 	s := &schedule{seed: seed, nodes: 4 + r.IntN(4), timeouts: defaults, secured: seed%8 == 2}
 	s.latency = []time.Duration{time.Millisecond, 30 * time.Millisecond}[r.IntN(2)]
-	s.version, s.releasedNodes = []uint32{0, 0, 0, 2, 3, 4}[r.IntN(6)], r.IntN(4) == 0
+	s.version = []uint32{0, 0, 0, 0, 2, 3, 4, 5}[r.IntN(8)]
+	s.releasedNodes = r.IntN(4) == 0
 	s.loadWindow = []time.Duration{0, 10 * time.Second}[r.IntN(2)]
 	for range s.nodes + []int{0, 2, 3}[r.IntN(3)] {
 		s.rates = append(s.rates, 0.96+0.06*r.Float64())

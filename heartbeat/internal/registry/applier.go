@@ -26,6 +26,8 @@ const (
 	AbilitiesMinVersion = 4
 	// SharedStorageMinVersion is the command version that introduced shared stores.
 	SharedStorageMinVersion = 5
+	// programMinVersion is the command version that introduced builds and data versions.
+	programMinVersion = 6
 )
 
 // NewApplier returns the state machine handlers for the node and group commands. CHANGE_GROUP
@@ -54,6 +56,8 @@ func NewApplier() state.Applier {
 // every version does.
 func minVersionFor(info *metasrvpb.NodeInfo) uint32 {
 	switch {
+	case info.GetBuild() != "", info.GetDataVersions() != nil:
+		return programMinVersion
 	case info.GetSharedStoreId() != 0, info.GetSharedStoreLocation() != "":
 		return SharedStorageMinVersion
 	case info.GetEphemeral():
@@ -76,6 +80,10 @@ func InfoForVersion(info *metasrvpb.NodeInfo, version uint32) *metasrvpb.NodeInf
 		return info
 	}
 	info = proto.CloneOf(info)
+	if version < programMinVersion {
+		info.Build = ""
+		info.DataVersions = nil
+	}
 	if version < assignedIDsMinVersion {
 		info.Ephemeral = false
 	}
@@ -207,6 +215,9 @@ func validateRegistration(record *storagepb.NodeRecord, cmd *storagepb.RegisterN
 	}
 	if size := proto.Size(cmd.Info); size > MaxNodeInfoBytes {
 		return metasrv.InvalidArgument("node", "the description of node %d has %d bytes, at most %d are allowed", peer.Id, size, MaxNodeInfoBytes)
+	}
+	if r := cmd.Info.GetDataVersions(); r != nil && (r.Lowest == 0 || r.Lowest > r.Highest) {
+		return metasrv.InvalidArgument("node.data_versions", "is %d to %d, but lowest must be at least 1, and at most highest", r.Lowest, r.Highest)
 	}
 	if err := cmp.Or(validateGroup(cmd.Info), validateSharedStore(cmd.Info)); err != nil {
 		return err
