@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat/internal/nodes"
@@ -15,7 +16,8 @@ import (
 // Suspects returns the health reports of this term, and the verdict on them.
 func (t *Tracker) Suspects() *nodehealth.Registry { return t.suspects }
 
-// recordHealth stores a health report. It ignores nodes without region leases.
+// recordHealth stores a health report. It ignores nodes without region leases, and the faults of
+// blocked replicas.
 func (s *Session) recordHealth(b nodes.HeartbeatSummary, report *metasrvpb.HealthReport) {
 	if report == nil || b.Duplicate || !s.usesRegionLeases() {
 		return
@@ -23,7 +25,12 @@ func (s *Session) recordHealth(b nodes.HeartbeatSummary, report *metasrvpb.Healt
 	ns := s.stream.Node
 	ns.Lock()
 	writeLoad, diskFull := ns.Reports.Load.Rates.WCUs, ns.Reports.Load.Stat.GetDiskFull()
+	blocked := ns.Reports.Blocked
 	ns.Unlock()
+	report.StorageFaults = slices.DeleteFunc(report.StorageFaults, func(f *metasrvpb.StorageFault) bool {
+		_, isBlocked := blocked[metasrv.ReplicaID(f.GetReplicaId())]
+		return isBlocked && f.GetReplicaId() != 0
+	})
 	s.cfg.Tracker.suspects.RecordNode(s.NodeID(), nodehealth.Node{
 		Addr: s.peer.GetAddr(), Incarnation: s.stream.Incarnation, Stopping: b.Stopping, WriteLoad: writeLoad, Report: report, ReportedAt: b.Arrived,
 		DiskFull: diskFull, Drained: s.record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_DRAINED,

@@ -25,6 +25,10 @@ func (s *Session) proposeInSyncChanges(ctx context.Context, changes []*metasrvpb
 		return nil, nil
 	}
 	changes = slices.DeleteFunc(changes, s.isBeingReplaced)
+	// A blocked leader acknowledges no writes, so its followers stay complete and may replace it.
+	changes = slices.DeleteFunc(changes, func(c *metasrvpb.InSyncChange) bool {
+		return s.cfg.Tracker.IsBlocked(s.NodeID(), metasrv.ReplicaID(c.GetReplicaId()))
+	})
 	if len(changes) == 0 || s.cfg.Tracker.suspects.AwaitsVerdict(s.NodeID(), time.Now()) {
 		return nil, nil
 	}

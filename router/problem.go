@@ -32,6 +32,8 @@ const (
 	StandstillLost = "in_sync_replicas_lost"
 	// StandstillNoStoreNode means that no other datanode reaches the region's shared store.
 	StandstillNoStoreNode = "no_node_reaches_store"
+	// StandstillBlocked means that the programs of the running nodes can't apply the region's log.
+	StandstillBlocked = "in_sync_replicas_blocked"
 )
 
 // FailoverBlockReason returns the reason why region's failover is blocked, as one of the Standstill

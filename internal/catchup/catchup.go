@@ -103,6 +103,8 @@ func (k *check) whyBehind(route *storagepb.RouteRecord, region *storagepb.Region
 	}
 	switch missing := observed.IsMissing(c.Condition(own)); {
 	case missing && k.massFailure:
+	case c.IsBlocked(own):
+		return c.WhyBlocked(own)
 	case own.Learner:
 		// The node never had the replicas that a move or a new node's share of a repair brings.
 		if k.mayBeRefilled() && router.CountInSync(region) < route.Replicas {
@@ -136,7 +138,8 @@ func (k *check) whyExpected(route *storagepb.RouteRecord, region *storagepb.Regi
 func (k *check) hasSource(region *storagepb.RegionRecord) bool {
 	c, leader := k.cluster, observed.LeaderNode(region)
 	if leader == k.node.ID {
-		return slices.ContainsFunc(region.Replicas, func(r *storagepb.ReplicaRecord) bool { return r.InSync && c.Condition(r).MayLead() })
+		return !c.AwaitsBuild(region) &&
+			slices.ContainsFunc(region.Replicas, func(r *storagepb.ReplicaRecord) bool { return r.InSync && c.Condition(r).MayLead() })
 	}
 	return k.keepsLeases(leader) && c.HasCopySource(region) && !c.LeaderFault(region).BlocksRequests()
 }

@@ -159,18 +159,25 @@ func (k *nodeCheck) costFor(route *storagepb.RouteRecord, region *storagepb.Regi
 	case registered && !leader.KeepsLeases:
 		return ""
 	}
+	blocked := uint32(0) // they store writes, but can't take over
 	for _, r := range region.Replicas {
 		works := k.staying[r.NodeId] && c.ElectionCondition(region)(r) == router.Reachable
 		if cause := c.Fault(region, r).Cause; r.InSync && works && !k.leaving[r.ReplicaId] && (cause == 0 || cause == nodehealth.StorageSlow) {
 			left++
+			if c.IsBlocked(r) {
+				blocked++
+			}
 		}
 	}
 	if count := uint32(len(region.Replicas)); route.Replicas > 0 && count > route.Replicas && procedure.OfTable(c.View, metasrv.TableID(route.TableId)) != 0 {
 		left -= min(left, count-route.Replicas) // its surplus is about to be removed
 	}
 	switch {
+	case c.AwaitsBuild(region): // it serves no request, and only a restart helps
 	case left == 0:
 		return "would have no working in-sync replica"
+	case left <= blocked:
+		return "would have only blocked in-sync replicas, which can't lead"
 	case left < route.MinInSyncReplicas:
 		return "would be below the minimum of in-sync replicas"
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
@@ -144,7 +145,19 @@ func (c *clusterModel) loadRegions(ctx context.Context, view state.View, t *hear
 			return err
 		}
 	}
+	c.fixBlockedRegions(t)
 	return c.addReports(ctx, t)
+}
+
+// fixBlockedRegions keeps the regions with a blocked replica where they are.
+func (c *clusterModel) fixBlockedRegions(t *heartbeat.Tracker) {
+	for _, blocked := range t.BlockedReplicas(time.Now()) {
+		for _, b := range blocked {
+			if i := c.regionIndex(b.Region); i >= 0 {
+				c.Regions[i].Fixed = true
+			}
+		}
+	}
 }
 
 // addRoute adds the regions and replicas of route to c. Regions that must not move are marked as

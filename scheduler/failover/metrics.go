@@ -107,7 +107,7 @@ func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 		gauge(m.halted, on, kind)
 		gauge(m.withoutLeader, found.Leaderless[kind], kind)
 	}
-	for _, why := range []string{router.StandstillUnleased, router.StandstillGroup, router.StandstillSilent, router.StandstillLost} {
+	for _, why := range []string{router.StandstillUnleased, router.StandstillGroup, router.StandstillSilent, router.StandstillLost, router.StandstillBlocked} {
 		gauge(m.withoutLeader, found.Leaderless[why], why)
 	}
 }

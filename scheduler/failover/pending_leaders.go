@@ -93,7 +93,7 @@ func (f *Loop) regionsWithStartedLeaders(now time.Time) []metasrv.RegionID {
 	for id, l := range f.pending {
 		report, reported := f.Tracker.Region(l.node, id, l.replica)
 		switch {
-		case now.After(l.deadline), reported && report.LeaderEpoch > l.epoch:
+		case now.After(l.deadline), reported && report.LeaderEpoch > l.epoch, f.Tracker.IsBlocked(l.node, l.replica):
 			delete(f.pending, id)
 		case !reported || report.LeaderEpoch < l.epoch || !report.Leads():
 			waits[id.Table()] = true

@@ -45,6 +45,9 @@ func (p *planner) planElection(route *storagepb.RouteRecord, region *storagepb.R
 	if router.IsShared(route) {
 		return p.planReassignment(route, region)
 	}
+	if p.AwaitsBuild(region) {
+		return plannedElection{}, router.StandstillBlocked, false
+	}
 	s := p.Succession(route, region)
 	if s.Unclean && len(s.Candidates) == 0 {
 		return plannedElection{}, router.StandstillSilent, false

@@ -52,9 +52,12 @@ func planRecovery(c *observed.Cluster, region *storagepb.RegionRecord) recovery 
 	outcome := &metasrvpb.RegionRecovery{RegionId: id}
 	var newest heartbeat.RegionReport
 	var awaited, failing uint64
+	var blocked string
 	for _, r := range region.GetReplicas() {
 		report, reported := c.Tracker.Region(metasrv.NodeID(r.GetNodeId()), metasrv.RegionID(id), metasrv.ReplicaID(r.GetReplicaId()))
 		switch found := condition(r); {
+		case !r.GetLearner() && found == router.Reachable && c.IsBlocked(r):
+			blocked = c.WhyBlocked(r)
 		case (r.GetInSync() || r.GetReplicaId() == region.GetLeaderReplicaId()) && found == router.Reachable:
 			return recovery{outcome: &metasrvpb.RegionRecovery{RegionId: id, NotNeeded: true}}
 		case r.GetLearner():
@@ -71,6 +74,8 @@ func planRecovery(c *observed.Cluster, region *storagepb.RegionRecord) recovery 
 	}
 	slices.Sort(outcome.MissingNodeIds)
 	switch {
+	case blocked != "":
+		return refuseRecovery(id, "%s. Its rows are intact, so run the needed build first; see: metactl status", blocked)
 	case awaited != 0:
 		return refuseRecovery(id,
 			"node %d may still serve it with more rows. Try again when that node has opened its replicas, or is down and its lease has ended", awaited)

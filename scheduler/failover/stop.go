@@ -38,7 +38,7 @@ type stopPlan struct {
 
 // relieveStoppingNodes moves the region leaders off stopping datanodes, and takes their followers
 // out of the in-sync sets. It reports whether a node is waiting for that. It also moves the region
-// leaders off suspects and full disks.
+// leaders off suspects, blocked replicas and full disks.
 //
 // Only the elections and the sets are committed. So an interrupted stop leaves nothing to undo, and
 // regions that a procedure has locked are handed over too.
@@ -130,7 +130,8 @@ func (f *Loop) planHandover(s *stopPlan, region *storagepb.RegionRecord, limit i
 	var successors router.Succession
 	for _, r := range region.GetReplicas() {
 		if s.stays(region, r) && !r.GetLearner() && !s.HasFullDisk(r.GetNodeId()) && s.MaySucceed(region, r) {
-			waits = true // a follower that has just restarted is about to be in sync
+			// A restarted follower is about to be in sync, unless its leader is blocked.
+			waits = waits || r.GetInSync() || !s.HasBlockedLeader(region)
 			if r.GetInSync() && s.ElectionCondition(region)(r) == router.Reachable {
 				successors.Candidates = append(successors.Candidates, r)
 			}
@@ -167,6 +168,9 @@ func (f *Loop) planHandover(s *stopPlan, region *storagepb.RegionRecord, limit i
 // stays. It returns false once that leader doesn't wait for the follower.
 func (s *stopPlan) planDeparture(region *storagepb.RegionRecord, own *storagepb.ReplicaRecord) (waits bool) {
 	leader := observed.Replica(region, region.GetLeaderReplicaId())
+	if s.IsBlocked(leader) {
+		return false // the follower stays in sync, and may return with the needed build
+	}
 	var set []uint64
 	for _, r := range region.GetReplicas() {
 		if r.GetInSync() && r != own {

@@ -36,14 +36,15 @@ func (f *Loop) judge(now time.Time) {
 	}
 }
 
-// planUnfitLeaders adds handovers for the region leaders that are suspects or have full disks. A
-// region without a healthy in-sync follower keeps its leader, which may still serve some requests.
+// planUnfitLeaders adds handovers for the region leaders that are suspects, are blocked or have
+// full disks. A region without a healthy in-sync follower keeps its leader, which may still serve
+// some requests.
 func (f *Loop) planUnfitLeaders(ctx context.Context, s *stopPlan, now time.Time) error {
 	if now.Before(f.nextUnfitScan) && len(f.handovers) == 0 || f.halt.Kind != "" {
 		return nil
 	}
 	f.nextUnfitScan = now.Add(fullScanPeriod)
-	regions, err := f.regionsOfUnfitParties(ctx)
+	regions, err := f.regionsOfUnfitParties(ctx, now)
 	if err != nil || len(regions) == 0 {
 		return err
 	}
@@ -57,22 +58,30 @@ func (f *Loop) planUnfitLeaders(ctx context.Context, s *stopPlan, now time.Time)
 		}
 		node := observed.LeaderNode(region)
 		_, stopping := s.stopping[node]
-		if isUnfit := s.HasFullDisk(uint64(node)) || s.LeaderFault(region).Suspect; isUnfit && !stopping && !f.Tracker.HasFailed(node, now) {
+		isBlocked := s.HasBlockedLeader(region) && s.SharedStore(region) == 0 // repair handles failed openings
+		isUnfit := isBlocked || s.HasFullDisk(uint64(node)) || s.LeaderFault(region).Suspect
+		if isUnfit && !stopping && !f.Tracker.HasFailed(node, now) {
 			f.planHandover(s, region, math.MaxInt) // its writes fail anyway
 		}
 	}
 	return nil
 }
 
-// regionsOfUnfitParties returns the regions that a suspect or a full disk may lead, sorted. It
-// includes the running handovers, because a node in a crash loop is often without a report.
-func (f *Loop) regionsOfUnfitParties(ctx context.Context) ([]metasrv.RegionID, error) {
+// regionsOfUnfitParties returns the regions that a suspect, a blocked replica or a full disk may
+// lead, sorted. It includes the running handovers, because a node in a crash loop is often without
+// a report.
+func (f *Loop) regionsOfUnfitParties(ctx context.Context, now time.Time) ([]metasrv.RegionID, error) {
 	regions, nodes := slices.Collect(maps.Keys(f.handovers)), f.Tracker.FullNodes()
 	for _, found := range f.Tracker.Suspects().Verdict().Findings {
 		if found.Suspect && found.Replica != 0 {
 			regions = append(regions, found.Region)
 		} else if found.Suspect {
 			nodes = append(nodes, found.Node)
+		}
+	}
+	for _, blocked := range f.Tracker.BlockedReplicas(now) {
+		for _, b := range blocked {
+			regions = append(regions, b.Region)
 		}
 	}
 	if len(nodes) > 0 {

@@ -71,7 +71,7 @@ func (c catchUpTracker) prune(now time.Time) {
 func (d *Loop) stuckReason(obs *clusterSnapshot, region *storagepb.RegionRecord, r *storagepb.ReplicaRecord, isNew bool) string {
 	id, node := metasrv.ReplicaID(r.ReplicaId), metasrv.NodeID(r.NodeId)
 	leader := observed.Replica(region, region.LeaderReplicaId)
-	if r.InSync || !obs.Node(node).Live || leader == nil || !obs.canCopyFrom(region, leader) {
+	if r.InSync || !obs.Node(node).Live || leader == nil || obs.IsBlocked(r) || !obs.canCopyFrom(region, leader) {
 		delete(d.catchUps, id) // the replica is in sync, or can't copy rows now
 		return ""
 	}

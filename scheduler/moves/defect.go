@@ -68,6 +68,8 @@ func (d *Loop) defectOf(obs *clusterSnapshot, region *storagepb.RegionRecord, r 
 		return defect{replica: r, gone: true, reason: fmt.Sprintf("node %d came back with other storage", node)}
 	case silent && (n.dueIn == 0 || !obs.Fault(region, r).Suspect): // a node in a crash loop is often silent
 		return defect{replica: r, dueIn: n.dueIn, reason: n.reason}
+	case obs.IsBlocked(r): // it is intact, and a new replica could be blocked too
+		return defect{}
 	}
 	if damage := obs.Damage(r); damage != "" {
 		wait := d.recordDamage(obs, region, r)

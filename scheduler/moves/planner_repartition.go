@@ -80,10 +80,11 @@ func (s *clusterSnapshot) repartitionView(r *storagepb.ProcedureRecord) (procedu
 	return v, nil
 }
 
-// damageInLineage names a damaged replica of source or of its targets, or returns "".
+// damageInLineage names a damaged replica of source or of its targets, or a blocked replica of
+// source. It returns "" if there is none.
 func (s *clusterSnapshot) damageInLineage(source *storagepb.RegionRecord) (damage string) {
 	for _, r := range source.Replicas {
-		damage = cmp.Or(damage, s.Damage(r))
+		damage = cmp.Or(damage, s.Damage(r), s.WhyBlocked(r))
 	}
 	for _, target := range source.Lineage.GetTargets() {
 		for _, r := range target.Replicas {

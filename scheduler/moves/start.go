@@ -1,6 +1,7 @@
 package moves
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -176,11 +177,16 @@ func (s *clusterSnapshot) transferSpec(r *metasrvpb.TransferRegionLeader) (*stor
 		}
 	}
 	id := metasrv.RegionID(region.RegionId)
+	if target == nil { // only the refusal names it
+		target = s.blockedFollower(region)
+	}
 	switch {
 	case target == nil:
 		return nil, 0, metasrv.ErrReplicaNotInSync.With("region %s has no other replica that is in sync on a live node", id)
 	case target.ReplicaId == region.LeaderReplicaId:
 		return nil, 0, metasrv.ErrReplicaLeads.With("region %s is led on node %d already", id, target.NodeId)
+	case s.IsBlocked(target):
+		return nil, 0, metasrv.ErrReplicaNotInSync.With("node %d can't lead region %s: %s", target.NodeId, id, s.WhyBlocked(target))
 	case !target.InSync:
 		return nil, 0, metasrv.ErrReplicaNotInSync.With("replica %d of region %s on node %d is not in sync: it may lack rows that were acknowledged",
 			target.ReplicaId, id, target.NodeId)
@@ -232,7 +238,7 @@ func (s *clusterSnapshot) removeReplicaSpec(r *metasrvpb.RemoveRegionReplica) (*
 		return nil, metasrv.ErrLastReplica.With("replica %d on node %d is the only in-sync replica of region %s that can be reached; bring the other replicas back, or add another one first",
 			replica.ReplicaId, replica.NodeId, metasrv.RegionID(region.RegionId))
 	}
-	if err := s.checkNoPlannedStop(region, replica); err != nil {
+	if err := cmp.Or(s.checkNotLastUnblocked(region, replica), s.checkNoPlannedStop(region, replica)); err != nil {
 		return nil, err
 	}
 	needed := router.Stored(s.View, metasrv.RegionID(region.RegionId).Table()).MinInSync().Replicas

@@ -14,7 +14,7 @@ import (
 //
 //  1. lost replicas, and replicas of removed nodes
 //  2. replicas on down nodes
-//  3. replicas that are not in sync
+//  3. replicas that are blocked or not in sync
 //  4. replicas on draining or drained nodes, and on nodes that lack a required ability
 //  5. replicas whose removal leaves the fewest constraint violations
 func (s *clusterSnapshot) replicaToRemove(region *storagepb.RegionRecord) *storagepb.ReplicaRecord {
@@ -27,7 +27,7 @@ func (s *clusterSnapshot) replicaToRemove(region *storagepb.RegionRecord) *stora
 			return 0
 		case node.Down:
 			return 1
-		case !r.InSync:
+		case !r.InSync, s.IsBlocked(r):
 			return 2
 		case node.Draining, s.checkAbilities(region, r.NodeId) != nil:
 			return 3

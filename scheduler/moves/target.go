@@ -1,6 +1,7 @@
 package moves
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/metasrv/metasrv"
@@ -138,7 +139,7 @@ func (s *clusterSnapshot) faultOf(region *storagepb.RegionRecord, r *storagepb.R
 	} else if f := s.Fault(region, r); f.BlocksRequests() || f.Suspect {
 		return f.String()
 	}
-	return s.Damage(r)
+	return cmp.Or(s.Damage(r), s.WhyBlocked(r))
 }
 
 // bestLeader returns the best next leader of a region among eligible replicas. It uses

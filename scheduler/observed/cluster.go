@@ -2,6 +2,7 @@ package observed
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -37,8 +38,8 @@ type Cluster struct {
 	fullDisks map[metasrv.NodeID]bool
 	// Absent holds the replicas that are in the routes but missing on their nodes.
 	Absent map[metasrv.ReplicaID]heartbeat.NodeAbsence
-	// Unled lists the regions whose designated leader has not started leading. Unable is the subset
-	// whose promotion has failed or timed out, keyed by the leader's replica id.
+	// Unled lists the regions whose designated leader has not started leading, and is not blocked.
+	// Unable is the subset whose promotion has failed or timed out, by the leader's replica id.
 	Unled  []heartbeat.PendingPromotion
 	Unable map[metasrv.ReplicaID]heartbeat.PendingPromotion
 	// expiredLeases is the set of nodes whose region lease has expired. Only IgnoreFailoverTimeouts
@@ -48,6 +49,8 @@ type Cluster struct {
 	failing map[metasrv.RegionID]nodehealth.FailingRegion
 	// damaged has the replicas that their nodes report as damaged.
 	damaged map[metasrv.ReplicaID]heartbeat.DamagedReplica
+	// blocked has the replicas that running nodes report as blocked.
+	blocked map[metasrv.NodeID]nodehealth.BlockedReplicas
 	// differences has the regions whose hashes differ. Only IgnoreFailoverTimeouts fills it.
 	differences map[metasrv.RegionID]statehash.Hashes
 
@@ -116,7 +119,11 @@ func (c *Cluster) Nodes() ([]heartbeat.NodeStatus, error) {
 			c.Absent[a.Replica] = a
 		}
 		c.damaged = c.Tracker.DamagedReplicas()
-		c.Unled = c.Tracker.PendingPromotions()
+		c.blocked = c.Tracker.BlockedReplicas(c.Now)
+		c.Unled = slices.DeleteFunc(c.Tracker.PendingPromotions(), func(u heartbeat.PendingPromotion) bool {
+			_, blocked := c.blocked[u.Node][u.Replica]
+			return blocked
+		})
 		c.Unable = failedPromotions(c.Tracker, c.Unled, c.Now)
 	}
 	return statuses, nil
@@ -173,6 +180,7 @@ func (c *Cluster) With(view state.View) *Cluster {
 	own.Absent, own.Unled, own.Unable, own.nodeCache = c.Absent, c.Unled, c.Unable, c.nodeCache
 	own.expiredLeases, own.fullDisks, own.failing = c.expiredLeases, c.fullDisks, c.failing
 	own.damaged, own.differences = c.damaged, c.differences
+	own.blocked = c.blocked
 	return own
 }
 

@@ -70,12 +70,12 @@ func (c *Cluster) HasHeartbeatSinceReplicaLoss(node metasrv.NodeID, missing *sto
 	return !reported || c.Now.Add(-c.nodes[node].Age).After(absence.Since)
 }
 
-// HasActiveLeader reports whether region's designated leader is reachable and has started leading.
-// A leader that has not started has acknowledged no writes, so any in-sync replica can safely
-// replace it.
+// HasActiveLeader reports whether region's designated leader is reachable, has started leading and
+// is not blocked. A leader that has not started has acknowledged no writes, so any in-sync replica
+// can safely replace it.
 func (c *Cluster) HasActiveLeader(region *storagepb.RegionRecord) bool {
 	leader := Replica(region, region.GetLeaderReplicaId())
-	if leader == nil || c.ElectionCondition(region)(leader) != router.Reachable {
+	if leader == nil || c.ElectionCondition(region)(leader) != router.Reachable || c.IsBlocked(leader) {
 		return false
 	}
 	report, reported := c.Tracker.Region(
@@ -118,6 +118,8 @@ func (c *Cluster) Succession(route *storagepb.RouteRecord, region *storagepb.Reg
 		return router.Successors(route, region, c.Condition)
 	}
 	s := router.Successors(route, region, c.ElectionCondition(region))
+	// A blocked in-sync replica has all rows, so it still rules out an unclean failover.
+	s.Candidates = slices.DeleteFunc(s.Candidates, c.IsBlocked)
 	switch {
 	case s.Unclean && c.IsAwaitingOriginalStorage(region):
 		s.Candidates = nil // a replica with all rows may soon be back

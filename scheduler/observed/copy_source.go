@@ -8,7 +8,7 @@ import (
 // HasCopySource reports whether region has an available leader from which a new replica could copy.
 func (c *Cluster) HasCopySource(region *storagepb.RegionRecord) bool {
 	leader := Replica(region, region.GetLeaderReplicaId())
-	return leader != nil && c.Condition(leader).MayLead()
+	return leader != nil && c.Condition(leader).MayLead() && !c.IsBlocked(leader)
 }
 
 // LacksCopySource reports whether procedure r is blocked because its region has no available

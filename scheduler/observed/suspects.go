@@ -35,7 +35,7 @@ func (c *Cluster) LeaderFault(region *storagepb.RegionRecord) nodehealth.Finding
 
 // MaySucceed reports whether the health reports let replica r take over from a leader that runs.
 func (c *Cluster) MaySucceed(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) bool {
-	return r.GetReplicaId() != region.GetLeaderReplicaId() && c.verdict.MaySucceed(partyOf(region, r), c.LeaderFault(region), c.Now)
+	return r.GetReplicaId() != region.GetLeaderReplicaId() && !c.IsBlocked(r) && c.verdict.MaySucceed(partyOf(region, r), c.LeaderFault(region), c.Now)
 }
 
 // FailingRegions returns the regions in which the requests of frontends have long failed, although

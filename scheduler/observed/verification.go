@@ -39,6 +39,8 @@ func (c *Cluster) whyNoHash(r *storagepb.ReplicaRecord) string {
 		return fmt.Sprintf("node %d sends no heartbeats", r.NodeId)
 	case c.Damage(r) != "":
 		return c.Damage(r)
+	case c.IsBlocked(r):
+		return c.WhyBlocked(r)
 	case IsMissing(c.Condition(r)):
 		return fmt.Sprintf("node %d doesn't have its replica", r.NodeId)
 	case !r.InSync: // it may skip the entry with a snapshot

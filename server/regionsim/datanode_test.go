@@ -49,6 +49,10 @@ type datanode struct {
 	// leaseless is set if the next process keeps no leases. group is the node's group, or "".
 	leaseless bool
 	group     string
+	// build is the build of the next process. blocked has the regions whose replicas the node
+	// reports as blocked, with what they need.
+	build   string
+	blocked map[uint64]*metasrvpb.BlockedReplica
 	// zone is the node's zone, or "".
 	zone string
 	// oldRelease is set if the node can't describe its replicas, like those of earlier releases.

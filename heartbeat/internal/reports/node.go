@@ -25,6 +25,9 @@ type Node struct {
 	Unlisted List
 	// Damaged has the unlisted replicas with a RegionStat.damage.
 	Damaged map[metasrv.ReplicaID]DamagedReplica
+	// Program is what the process runs, and Blocked has the replicas whose logs it can't apply.
+	Program nodehealth.Program
+	Blocked nodehealth.BlockedReplicas
 	// Fills has the FillReports of the latest heartbeat, by replica.
 	Fills map[metasrv.ReplicaID]*metasrvpb.FillReport
 	// SchemaErrors says why replicas can't store a schema.
@@ -44,6 +47,8 @@ func (n *Node) BeginProcess() {
 	n.Load.Stat, n.Load.Rates = nil, Rates{}
 	n.Replicas, n.Digest = nil, 0
 	n.Unlisted, n.Damaged, n.Fills = nil, nil, nil
+	n.Program = nodehealth.Program{}
+	n.Blocked = nil
 	n.clock, n.inventory = clockOffset{}, inventory{}
 }
 

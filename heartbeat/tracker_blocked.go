@@ -1,0 +1,31 @@
+package heartbeat
+
+import (
+	"maps"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat/internal/nodes"
+	"github.com/metasrv/metasrv/internal/nodehealth"
+)
+
+// BlockedReplicas returns the blocked replicas in the last reports of the nodes that have not
+// failed. Some may have left their regions.
+func (t *Tracker) BlockedReplicas(now time.Time) map[metasrv.NodeID]nodehealth.BlockedReplicas {
+	found := map[metasrv.NodeID]nodehealth.BlockedReplicas{}
+	for id, ns := range t.nodes.All {
+		ns.Lock()
+		if len(ns.Reports.Blocked) > 0 {
+			found[id] = ns.Reports.Blocked
+		}
+		ns.Unlock()
+	}
+	maps.DeleteFunc(found, func(id metasrv.NodeID, _ nodehealth.BlockedReplicas) bool { return t.HasFailed(id, now) })
+	return found
+}
+
+// IsBlocked reports whether the last report of a node lists a replica as blocked.
+func (t *Tracker) IsBlocked(node metasrv.NodeID, replica metasrv.ReplicaID) (blocked bool) {
+	t.nodes.Update(node, func(ns *nodes.State) { _, blocked = ns.Reports.Blocked[replica] })
+	return blocked
+}

@@ -1,0 +1,101 @@
+package nodehealth
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// maxBlocked limits the blocked replicas of a node. Only the first MaxEntries causes are kept.
+const maxBlocked = 100_000
+
+// Program describes the program of a datanode's process.
+type Program struct {
+	// Build is "" if the node reports none.
+	Build string
+	// The program supports the data versions from LowestVersion to HighestVersion.
+	LowestVersion, HighestVersion uint32
+}
+
+// ProgramOf returns the program that info describes.
+func ProgramOf(info *metasrvpb.NodeInfo) Program {
+	versions := info.GetDataVersions()
+	return Program{Build: Printable(info.GetBuild()), LowestVersion: max(1, versions.GetLowest()), HighestVersion: max(1, versions.GetHighest())}
+}
+
+// Blocked is a replica whose files are intact, but whose program can't apply its log.
+type Blocked struct {
+	Party
+	// Build is the build that the node runs.
+	Build string
+	// The replica needs NeededVersion unless that is 0, and otherwise NeededBuild. NeededBuild and
+	// Cause are "" if they are unknown.
+	NeededVersion uint32
+	NeededBuild   string
+	Cause         string
+}
+
+// BlockedReplicas has the blocked replicas of one node. It is never modified.
+type BlockedReplicas map[metasrv.ReplicaID]Blocked
+
+// BlockedIn returns the blocked replicas in the report of a node that runs p, or nil.
+func (p Program) BlockedIn(node metasrv.NodeID, report *metasrvpb.ProgramReport) BlockedReplicas {
+	reported := report.GetBlocked()
+	if len(reported) == 0 {
+		return nil
+	}
+	found := BlockedReplicas{}
+	builds := map[string]string{}
+	causes := 0
+	for _, r := range reported[:min(len(reported), maxBlocked)] {
+		if _, known := builds[r.GetNeededBuild()]; !known && len(builds) < MaxEntries {
+			builds[r.GetNeededBuild()] = Printable(r.GetNeededBuild())
+		}
+		b := Blocked{
+			Party: Party{Node: node, Region: metasrv.RegionID(r.GetRegionId()), Replica: metasrv.ReplicaID(r.GetReplicaId())},
+			Build: p.Build, NeededVersion: r.GetNeededDataVersion(), NeededBuild: builds[r.GetNeededBuild()],
+		}
+		if r.GetCause() != "" && causes < MaxEntries {
+			b.Cause = Printable(r.GetCause())
+			causes++
+		}
+		found[b.Replica] = b
+	}
+	return found
+}
+
+// IsLocal reports whether the node runs the needed build, so that a setting or a fault of the node
+// is the cause.
+func (b Blocked) IsLocal() bool {
+	return b.NeededVersion == 0 && b.NeededBuild != "" && b.NeededBuild == b.Build
+}
+
+// Need names the program that can apply the log, such as "build 1.2".
+func (b Blocked) Need() string {
+	switch {
+	case b.NeededVersion != 0:
+		return fmt.Sprintf("a build that supports data version %d", b.NeededVersion)
+	case b.NeededBuild == "":
+		return "the release that ran before"
+	}
+	return "build " + b.NeededBuild
+}
+
+// Reason returns a clause that says why the replica is blocked.
+func (b Blocked) Reason() string {
+	text := fmt.Sprintf("builds disagree: node %d runs build %s, but the replica needs %s", b.Node, cmp.Or(b.Build, "(unknown)"), b.Need())
+	if b.IsLocal() {
+		text = fmt.Sprintf("node %d can't apply a write that its own build %s has logged, so its settings differ or it has a local fault", b.Node, b.Build)
+	}
+	if b.Cause != "" {
+		text += " (" + b.Cause + ")"
+	}
+	return text
+}
+
+// String returns a clause that names the replica and the reason.
+func (b Blocked) String() string {
+	return fmt.Sprintf("replica %d is blocked, because %s", b.Replica, b.Reason())
+}

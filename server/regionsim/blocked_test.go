@@ -1,0 +1,134 @@
+package regionsim
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/metasrv/metasrv/client"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// reportBlocked adds the blocked replicas of the node to report. c.mu is held.
+func (p *process) reportBlocked(report *client.HeartbeatReport) {
+	for region, need := range p.n.blocked {
+		if r := p.disk.replicas[region]; r != nil {
+			b := proto.CloneOf(need)
+			b.RegionId = region
+			b.ReplicaId = r.id
+			report.Program = &metasrvpb.ProgramReport{Blocked: append(report.Program.GetBlocked(), b)}
+		}
+	}
+}
+
+// block makes the nodes report at once that their replicas of a region need the build v1.
+func (c *scenario) block(region uint64, nodes ...*datanode) {
+	c.blockWith(region, &metasrvpb.BlockedReplica{NeededBuild: "v1", Cause: "value too\nlong"}, nodes...)
+}
+
+func (c *scenario) blockWith(region uint64, need *metasrvpb.BlockedReplica, nodes ...*datanode) {
+	for _, n := range nodes {
+		n.change(func() { n.blocked = map[uint64]*metasrvpb.BlockedReplica{region: need} })
+	}
+	time.Sleep(interval)
+}
+
+// restartWith restarts a node with a build that blocks no replica.
+func (n *datanode) restartWith(build string) {
+	n.kill()
+	n.change(func() {
+		n.build = build
+		n.blocked = nil
+	})
+	n.start()
+}
+
+// wantUnchanged checks that the leader and the in-sync replicas of a region stay the same for the
+// given time after do.
+func (c *scenario) wantUnchanged(region uint64, d time.Duration, do func()) {
+	c.t.Helper()
+	before := c.region(region)
+	do()
+	time.Sleep(d)
+	if after := c.region(region); after.GetLeaderEpoch() != before.GetLeaderEpoch() || after.GetConfVersion() != before.GetConfVersion() {
+		c.t.Fatalf("the region has changed from %v to %v", before, after)
+	}
+}
+
+func TestBlockedLeaderHandsOverToAnUnblockedReplica(t *testing.T) {
+	runScenario(t, 3, defaults, func(_ *testing.T, c *scenario) {
+		region := c.table("t", 1, 3)[0]
+		leader, followers, _ := c.roles(region)
+		c.block(region, followers[0], leader)
+		c.within(lease+time.Second, "the unblocked replica leads", func() bool { return followers[1].hasLease(region) })
+		c.wantLayout(region, followers[1], leader, followers[0])
+	})
+}
+
+func TestRegionWaitsWhileAllReplicasAreBlocked(t *testing.T) {
+	runShrinking(t, 4, repairing, func(t *testing.T, c *scenario) {
+		region := c.table("t", 1, 3, unclean)[0]
+		leader, followers, _ := c.roles(region)
+		c.wantUnchanged(region, 2*repairing.repairAfter, func() { c.block(region, followers[0], followers[1], leader) })
+		c.wantVerdict(reserveStop("upgrade", followers[0].id), "")
+		if r := c.recoverRegion(region, true); !contains(r.Refusal, "needs build v1") {
+			t.Errorf("the recovery is not refused: %v", r)
+		}
+		c.wantUnchanged(region, 2*lease, func() {
+			if err := followers[0].stop(); err != nil {
+				t.Errorf("the orderly stop has failed: %v", err)
+			}
+		})
+		followers[0].restartWith("v1")
+		c.within(5*time.Second, "the restarted replica leads", func() bool { return followers[0].hasLease(region) })
+	})
+}
+
+func TestBlockedReplicasDontReplaceADeadLeader(t *testing.T) {
+	runScenario(t, 3, defaults, func(_ *testing.T, c *scenario) {
+		region := c.table("t", 1, 3, unclean)[0]
+		leader, followers, _ := c.roles(region)
+		c.fallBehind(region, followers[1])
+		c.block(region, followers[0])
+		c.wantUnchanged(region, 2*defaults.downAfter, leader.kill)
+		c.metricsHave(`metasrv_regions_without_leader{reason="in_sync_replicas_blocked"} 1`)
+		followers[0].restartWith("v1")
+		c.within(5*time.Second, "the restarted replica leads", func() bool { return followers[0].hasLease(region) })
+	})
+}
+
+func TestBlockedFollowerIsNotRebuilt(t *testing.T) {
+	runScenario(t, 4, repairing, func(_ *testing.T, c *scenario) {
+		region := c.table("t", 1, 3)[0]
+		_, followers, _ := c.roles(region)
+		c.fallBehind(region, followers[0])
+		c.wantUnchanged(region, 3*repairing.repairAfter, func() { c.block(region, followers[0]) })
+		followers[0].kill()
+		c.awaitReplicated([]uint64{region}, 3, followers[0].id)
+	})
+}
+
+func TestLastUnblockedReplicaKeepsTheRegion(t *testing.T) {
+	runScenario(t, 2, defaults, func(t *testing.T, c *scenario) {
+		region := c.table("t", 1, 2)[0]
+		leader, followers, _ := c.roles(region)
+		c.block(region, followers[0])
+		const cause = "needs build v1 (value too long)"
+		for _, refusal := range []string{
+			c.wantRefused(transfer(region, followers[0].id), precondition("REPLICA_NOT_IN_SYNC")),
+			c.wantRefused(transfer(region, 0), precondition("REPLICA_NOT_IN_SYNC")),
+			c.wantRefused(remove(region, leader.id), precondition("LAST_REPLICA")),
+		} {
+			if !contains(refusal, cause) {
+				t.Errorf("the refusal lacks the cause: %s", refusal)
+			}
+		}
+		if verdict := c.checkStop(leader.id); !contains(fmt.Sprint(verdict.Reasons), "only blocked in-sync replicas") {
+			t.Errorf("the verdict on the leader's stop is %v", verdict)
+		}
+		c.wantVerification(region, func() {}, "RESULT_INCOMPLETE", cause)
+		c.wantUnchanged(region, 0, func() { _ = leader.stop() })
+	})
+}
