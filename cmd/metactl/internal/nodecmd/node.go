@@ -140,7 +140,7 @@ func addNodeRows(g *output.Grid, nodes []*metasrvpb.Node) {
 		}
 		g.Row(append(row, describe.NodeStatus(n), describe.LastHeartbeat(n), output.Number(n.Replicas), output.Number(n.RegionLeaders),
 			describe.CPU(n.Stat), output.SizeOrNone(n.GetStat().GetMemoryUsedBytes()), output.SizeOrNone(n.GetStat().GetDiskUsedBytes()),
-			n.GetInfo().GetVersion())...)
+			cmp.Or(n.GetInfo().GetBuild(), n.GetInfo().GetVersion()))...)
 	}
 }
 

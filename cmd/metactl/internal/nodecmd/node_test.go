@@ -53,6 +53,23 @@ func TestNodesAreShownWithTheirStores(t *testing.T) {
 	}
 }
 
+func TestNodesAreShownWithTheirBuilds(t *testing.T) {
+	nodes := []*metasrvpb.Node{
+		{Info: &metasrvpb.NodeInfo{Version: "1.0"}},
+		{Info: &metasrvpb.NodeInfo{Version: "2.0", Build: "2.0/abc", DataVersions: &metasrvpb.DataVersionRange{Lowest: 1, Highest: 2}}},
+	}
+	var b strings.Builder
+	g := output.NewGrid(output.NewPrinter(&b), nodeColumns(nodes)...)
+	addNodeRows(g, nodes)
+	g.Flush()
+	if lines := strings.Split(b.String(), "\n"); !strings.HasSuffix(lines[1], " 1.0") || !strings.HasSuffix(lines[2], " 2.0/abc") {
+		t.Errorf("node list shows %q", lines)
+	}
+	if rows := nodeRows(nodes[1]); !slices.Contains(rows, [2]string{"Build", "2.0/abc"}) || !slices.Contains(rows, [2]string{"Data versions", "1 to 2"}) {
+		t.Errorf("node get shows %q", rows)
+	}
+}
+
 func TestReservedThroughputIsShown(t *testing.T) {
 	shown := func(n *metasrvpb.Node) string {
 		for _, row := range nodeRows(n) {

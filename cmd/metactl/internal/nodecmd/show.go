@@ -35,6 +35,12 @@ func nodeRows(n *metasrvpb.Node) [][2]string {
 		{"Memory used", formatBytesWithCapacity(stat.GetMemoryUsedBytes(), capacity.GetMemoryBytes())},
 		{"Disk used", formatBytesWithCapacity(stat.GetDiskUsedBytes(), capacity.GetDiskBytes())},
 	}
+	if build := info.GetBuild(); build != "" {
+		rows = append(rows, [2]string{"Build", build})
+	}
+	if versions := info.GetDataVersions(); versions != nil {
+		rows = append(rows, [2]string{"Data versions", fmt.Sprintf("%d to %d", versions.GetLowest(), versions.GetHighest())})
+	}
 	if folders := stat.GetRollbacks(); folders > 0 {
 		rows = append(rows, [2]string{"Rollback folders", fmt.Sprintf("%d in %s", folders, stat.GetRollbackPath())})
 	}
