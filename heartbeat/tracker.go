@@ -35,6 +35,7 @@ type Tracker struct {
 	addresses  *admission.AddressBook
 	registrar  *admission.Registrar
 	suspects   *nodehealth.Registry
+	openings   nodehealth.BlockedOpenings
 	stops      stopList
 	copyLimits requests.CopyLimitStore
 	keySamples requests.KeySamples

@@ -29,3 +29,13 @@ func (t *Tracker) IsBlocked(node metasrv.NodeID, replica metasrv.ReplicaID) (blo
 	t.nodes.Update(node, func(ns *nodes.State) { _, blocked = ns.Reports.Blocked[replica] })
 	return blocked
 }
+
+// Program returns what the current process of a node runs. Unlike the node's record, it doesn't
+// depend on the cluster version.
+func (t *Tracker) Program(node metasrv.NodeID) (p nodehealth.Program) {
+	t.nodes.Update(node, func(ns *nodes.State) { p = ns.Reports.Program })
+	return p
+}
+
+// BlockedOpenings returns the shared regions that programs have failed to open in this term.
+func (t *Tracker) BlockedOpenings() *nodehealth.BlockedOpenings { return &t.openings }

@@ -10,8 +10,8 @@ import (
 )
 
 // MissingReplicas returns the leaders and in-sync replicas that are missing from their nodes. Lost,
-// damaged and rolled-back replicas are included immediately, and others after one lease duration.
-// Nodes that have sent no heartbeat in this term are skipped.
+// damaged, blocked and rolled-back replicas are included immediately, and others after one lease
+// duration. Nodes that have sent no heartbeat in this term are skipped.
 func (t *Tracker) MissingReplicas() []NodeAbsence { return t.listAbsent(false) }
 
 // MissingOrUnopenedReplicas is like Tracker.MissingReplicas, but also includes replicas that a node

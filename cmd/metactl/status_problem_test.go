@@ -148,6 +148,9 @@ func exampleProblems() map[string][]health.Problem {
 	}
 	all["AuthMissing"], all["TLSPreventsElection"] = []health.Problem{health.AuthMissing("m2")}, []health.Problem{health.TLSPreventsElection()}
 	all["LimitNotEnforced"] = []health.Problem{health.LimitNotEnforced(3, metasrv.TableName{Catalog: "greptime", Schema: "public", Table: "cpu"}, 1)}
+	blocked := nodehealth.Blocked{Party: nodehealth.Party{Node: 1, Region: 1 << 42}, NeededBuild: "v1"}
+	all["ReplicasBlocked"] = []health.Problem{health.ReplicasBlocked([]nodehealth.Blocked{blocked})}
+	all["RegionsBlocked"] = []health.Problem{health.RegionsBlocked([]nodehealth.BlockedRegion{{Blocked: blocked, SharedStore: 7}})}
 	all["NodeLacksAbilities"] = []health.Problem{health.NodeLacksAbilities(3, metasrvpb.AbilitiesOf(metasrvpb.Ability_ABILITY_TTL), 2, 1)}
 	all["NodeTLSFailures"] = []health.Problem{health.NodeTLSFailures("m1", "from 10.0.0.7")}
 	all["RestoredTokensUnconfirmed"] = []health.Problem{health.RestoredTokensUnconfirmed([]string{"ann (admin)"})}

@@ -3,6 +3,7 @@ package nodehealth
 import (
 	"cmp"
 	"fmt"
+	"strings"
 
 	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -28,8 +29,8 @@ func ProgramOf(info *metasrvpb.NodeInfo) Program {
 // Blocked is a replica whose files are intact, but whose program can't apply its log.
 type Blocked struct {
 	Party
-	// Build is the build that the node runs.
-	Build string
+	// Program is what the node runs.
+	Program
 	// The replica needs NeededVersion unless that is 0, and otherwise NeededBuild. NeededBuild and
 	// Cause are "" if they are unknown.
 	NeededVersion uint32
@@ -54,8 +55,8 @@ func (p Program) BlockedIn(node metasrv.NodeID, report *metasrvpb.ProgramReport)
 			builds[r.GetNeededBuild()] = Printable(r.GetNeededBuild())
 		}
 		b := Blocked{
-			Party: Party{Node: node, Region: metasrv.RegionID(r.GetRegionId()), Replica: metasrv.ReplicaID(r.GetReplicaId())},
-			Build: p.Build, NeededVersion: r.GetNeededDataVersion(), NeededBuild: builds[r.GetNeededBuild()],
+			Party:   Party{Node: node, Region: metasrv.RegionID(r.GetRegionId()), Replica: metasrv.ReplicaID(r.GetReplicaId())},
+			Program: p, NeededVersion: r.GetNeededDataVersion(), NeededBuild: builds[r.GetNeededBuild()],
 		}
 		if r.GetCause() != "" && causes < MaxEntries {
 			b.Cause = Printable(r.GetCause())
@@ -85,7 +86,7 @@ func (b Blocked) Need() string {
 
 // Reason returns a clause that says why the replica is blocked.
 func (b Blocked) Reason() string {
-	text := fmt.Sprintf("builds disagree: node %d runs build %s, but the replica needs %s", b.Node, cmp.Or(b.Build, "(unknown)"), b.Need())
+	text := fmt.Sprintf("builds disagree: node %d runs build %s, but the region needs %s", b.Node, cmp.Or(b.Build, "(unknown)"), b.Need())
 	if b.IsLocal() {
 		text = fmt.Sprintf("node %d can't apply a write that its own build %s has logged, so its settings differ or it has a local fault", b.Node, b.Build)
 	}
@@ -98,4 +99,29 @@ func (b Blocked) Reason() string {
 // String returns a clause that names the replica and the reason.
 func (b Blocked) String() string {
 	return fmt.Sprintf("replica %d is blocked, because %s", b.Replica, b.Reason())
+}
+
+// BlockedRegion is a region that serves no request until a node runs another program.
+type BlockedRegion struct {
+	// Blocked is one of its replicas.
+	Blocked
+	// Nodes has the nodes of its in-sync replicas, unless the region is in SharedStore.
+	Nodes       []metasrv.NodeID
+	SharedStore metasrv.StoreID
+}
+
+// Remedy tells an operator what makes the region serve again. It has no final period.
+func (r BlockedRegion) Remedy() string {
+	if r.IsLocal() {
+		return fmt.Sprintf("Give node %d its earlier settings, or look at its disk and its log. Then restart it", r.Node)
+	}
+	where := fmt.Sprintf("a datanode of shared store %d", r.SharedStore)
+	if r.SharedStore == 0 {
+		where = "node " + strings.ReplaceAll(strings.Trim(fmt.Sprint(r.Nodes), "[]"), " ", " or ")
+	}
+	text := fmt.Sprintf("Run %s on %s", r.Need(), where)
+	if r.NeededVersion > r.HighestVersion { // the program is too old, so no upgrade is left to repeat
+		return text
+	}
+	return text + ", and wait until the region serves. Stop that node in order, which saves the state. Then upgrade again"
 }

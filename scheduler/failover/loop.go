@@ -128,6 +128,7 @@ func (f *Loop) runRound(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
+	p.UpdateBlockedOpenings()
 	f.nextFullScan = now.Add(fullScanPeriod)
 	if len(f.awaitingLeaseExpiry) > 0 || len(p.Unled) > 0 {
 		f.nextFullScan = now.Add(Period)

@@ -10,15 +10,22 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// reopenDelay is the time between the attempts to open a region that keeps failing.
-const reopenDelay = 30 * time.Second
+const (
+	// reopenDelay is the time between the attempts to open a region that keeps failing.
+	reopenDelay = 30 * time.Second
+	// blockedReopenDelay is that time for a blocked region, while no node has a fitting program.
+	blockedReopenDelay = 5 * time.Minute
+)
 
 // planReassignment is planElection for a shared region. A node that has restarted gets its regions
 // back, even while failover is halted. Otherwise the owner gets a region again only if no other
-// node can.
+// node can. A blocked region goes to a node with a fitting program, if there is one.
 func (p *planner) planReassignment(route *storagepb.RouteRecord, region *storagepb.RegionRecord) (t plannedElection, why string, ok bool) {
 	owner := observed.LeaderNode(region)
 	candidates := p.PossibleOwners(route, owner)
+	if fitting := p.FittingOwners(region); len(fitting) > 0 && !p.halted {
+		candidates = fitting
+	}
 	others := slices.DeleteFunc(slices.Clone(candidates), func(id metasrv.NodeID) bool { return id == owner })
 	isCandidate := len(others) < len(candidates)
 	restarted := p.HasStorageChanged(observed.Replica(region, region.GetLeaderReplicaId())) && !p.Node(owner).Draining
@@ -49,6 +56,10 @@ func (p *planner) chooseOwner(region *storagepb.RegionRecord, among []metasrv.No
 // for now. An opening has no time limit, because the next owner would need as long. After repeated
 // failures, the next attempt is delayed.
 func (f *Loop) awaitsOwner(p *planner, region *storagepb.RegionRecord, owner *storagepb.ReplicaRecord) bool {
+	if p.IsBlocked(owner) && !p.HasStorageChanged(owner) {
+		canMove := !p.halted && len(p.FittingOwners(region)) > 0
+		return !canMove && p.Absent[metasrv.ReplicaID(owner.GetReplicaId())].For < blockedReopenDelay
+	}
 	if p.IsOpening(owner) || p.HasStorageChanged(owner) {
 		return p.IsOpening(owner)
 	}

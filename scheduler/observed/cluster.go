@@ -51,6 +51,8 @@ type Cluster struct {
 	damaged map[metasrv.ReplicaID]heartbeat.DamagedReplica
 	// blocked has the replicas that running nodes report as blocked.
 	blocked map[metasrv.NodeID]nodehealth.BlockedReplicas
+	// openings has the shared regions that were blocked, and have not opened since.
+	openings map[metasrv.RegionID]nodehealth.BlockedOpening
 	// differences has the regions whose hashes differ. Only IgnoreFailoverTimeouts fills it.
 	differences map[metasrv.RegionID]statehash.Hashes
 
@@ -120,6 +122,7 @@ func (c *Cluster) Nodes() ([]heartbeat.NodeStatus, error) {
 		}
 		c.damaged = c.Tracker.DamagedReplicas()
 		c.blocked = c.Tracker.BlockedReplicas(c.Now)
+		c.openings = c.Tracker.BlockedOpenings().Load()
 		c.Unled = slices.DeleteFunc(c.Tracker.PendingPromotions(), func(u heartbeat.PendingPromotion) bool {
 			_, blocked := c.blocked[u.Node][u.Replica]
 			return blocked
@@ -181,6 +184,7 @@ func (c *Cluster) With(view state.View) *Cluster {
 	own.expiredLeases, own.fullDisks, own.failing = c.expiredLeases, c.fullDisks, c.failing
 	own.damaged, own.differences = c.damaged, c.differences
 	own.blocked = c.blocked
+	own.openings = c.openings
 	return own
 }
 

@@ -145,6 +145,9 @@ func (c *Cluster) findSuspectTablesAndNodes(storages []nodeStorage) *suspectSet 
 	for region := range c.differences {
 		d.tables[region.Table()] = true
 	}
+	for _, region := range c.regionsWithBlockedReplicas() {
+		d.tables[region.Table()] = true
+	}
 	for region := range c.failing {
 		d.tables[region.Table()] = true
 	}

@@ -43,6 +43,9 @@ func (p Problems) Of(r router.Record, region *storagepb.RegionRecord) string {
 	if !catalog.IsMaintained(r.Table.GetState()) {
 		return problem
 	}
+	if found, ok := p.cluster.blockedRegion(region); ok && !router.AwaitsRestore(region) {
+		return p.cluster.blockedProblem(region, found)
+	}
 	if reported := p.cluster.reportedProblems(region); len(reported) > 0 {
 		problem = strings.TrimSuffix(strings.Join(reported, "; ")+"; "+problem, "; ")
 	}
@@ -76,7 +79,7 @@ func (c *Cluster) watermarkCondition(region *storagepb.RegionRecord) func(*stora
 // instructionError returns the error that r's node reported for an instruction about r, or "" if
 // there is none.
 func (c *Cluster) instructionError(r *storagepb.ReplicaRecord) string {
-	if c.Tracker == nil || c.Damage(r) != "" { // reportedProblems names the damage
+	if c.Tracker == nil || c.Damage(r) != "" || c.IsBlocked(r) { // reportedProblems names the cause
 		return ""
 	}
 	return c.Tracker.LastInstructionError(metasrv.NodeID(r.GetNodeId()), metasrv.ReplicaID(r.GetReplicaId()))

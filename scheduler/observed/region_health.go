@@ -49,15 +49,22 @@ func (u *RegionHealthCounter) Add(route *storagepb.RouteRecord) {
 	}
 	wanted := int(router.ReplicationFactor(route))
 	for _, region := range route.GetRegions() {
+		if u.addBlocked(region) {
+			continue
+		}
 		complete := u.countAvailableInSync(region)
-		u.Fewest = minIgnoringUnknown(u.Fewest, failuresToStopWrites(complete, route.GetMinInSyncReplicas()))
+		// Blocked replicas store writes but can't lead. They have a notice of their own.
+		blocked, blockedInSync := u.cluster.countBlocked(region)
+		u.Fewest = minIgnoringUnknown(u.Fewest, min(complete, failuresToStopWrites(complete+blockedInSync, route.GetMinInSyncReplicas())))
 		leader := Replica(region, region.GetLeaderReplicaId())
 		if leader != nil && u.canLead(region, leader) || u.hasSuccessor(route, region) {
-			if complete < wanted {
+			needed := int(route.GetMinInSyncReplicas())
+			isReadOnly := needed > 1 && complete+blockedInSync < needed
+			if complete+blocked < wanted || isReadOnly {
 				u.Short++
 				u.addReplicationSteps(u.ForShort, region, wanted)
 			}
-			if needed := int(route.GetMinInSyncReplicas()); needed > 1 && complete < needed {
+			if isReadOnly {
 				u.ReadOnly++
 				u.addReplicationSteps(u.ForReadOnly, region, wanted)
 			}
@@ -111,7 +118,8 @@ func (u *RegionHealthCounter) countAvailableInSync(region *storagepb.RegionRecor
 
 // canLead reports whether replica is available, so that it could act as the region leader.
 func (u *RegionHealthCounter) canLead(region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord) bool {
-	return !u.isMissingOrFailedPromotion(replica) && u.condition(replica).MayLead() && !u.cluster.Fault(region, replica).BlocksRequests()
+	return !u.isMissingOrFailedPromotion(replica) && u.condition(replica).MayLead() && !u.cluster.Fault(region, replica).BlocksRequests() &&
+		!u.cluster.IsBlocked(replica)
 }
 
 // hasSuccessor reports whether region could fail over to another replica now.

@@ -65,6 +65,9 @@ func (c *Cluster) IsOpening(owner *storagepb.ReplicaRecord) bool {
 func (u *RegionHealthCounter) addShared(route *storagepb.RouteRecord) {
 	owners := len(u.cluster.PossibleOwners(route, 0))
 	for _, region := range route.GetRegions() {
+		if u.addBlocked(region) {
+			continue
+		}
 		if step, fails := u.sharedRemedy(route, region, owners > 0); fails {
 			u.Regions, u.Fewest = u.Regions+1, 0
 			u.ForWaiting.add(region, step)

@@ -39,12 +39,13 @@ func (c *Cluster) MaySucceed(region *storagepb.RegionRecord, r *storagepb.Replic
 }
 
 // FailingRegions returns the regions in which the requests of frontends have long failed, although
-// the leader's node sends heartbeats. Tracker must be set.
+// the leader's node sends heartbeats. It omits blocked regions. Tracker must be set.
 func (c *Cluster) FailingRegions() map[metasrv.RegionID]nodehealth.FailingRegion {
 	failing := c.Tracker.Suspects().FailingRegions()
 	maps.DeleteFunc(failing, func(id metasrv.RegionID, _ nodehealth.FailingRegion) bool {
 		region, _ := c.Region(id) // the list of regions reports the error
-		return LeaderNode(region) == 0 || c.Tracker.HasFailed(LeaderNode(region), c.Now)
+		_, blocked := c.blockedRegion(region)
+		return blocked || c.HasBlockedLeader(region) || LeaderNode(region) == 0 || c.Tracker.HasFailed(LeaderNode(region), c.Now)
 	})
 	return failing
 }
@@ -57,6 +58,9 @@ func (c *Cluster) reportedProblems(region *storagepb.RegionRecord) (found []stri
 		}
 		if damage := c.Damage(r); damage != "" {
 			found = append(found, damage)
+		}
+		if why := c.WhyBlocked(r); why != "" {
+			found = append(found, why)
 		}
 	}
 	if hashes, ok := c.differences[metasrv.RegionID(region.GetRegionId())]; ok {

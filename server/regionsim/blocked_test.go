@@ -1,13 +1,16 @@
 package regionsim
 
 import (
+	"errors"
 	"fmt"
+	"regexp"
 	"testing"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv/client"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -57,13 +60,37 @@ func (c *scenario) wantUnchanged(region uint64, d time.Duration, do func()) {
 	}
 }
 
+// wantBlockedOutage checks that the status and the regions name all parts, and that they give no
+// advice that is meant for lost or faulty replicas.
+func (c *scenario) wantBlockedOutage(parts ...string) {
+	c.t.Helper()
+	s := c.healthStatus()
+	if !s.Outage {
+		c.t.Errorf("the status has no outage: %q", s.Problems)
+	}
+	for _, text := range []string{fmt.Sprint(s.Problems, s.Notices), c.regionProblems()} {
+		if !contains(text, parts...) || misleadingAdvice.MatchString(text) {
+			c.t.Errorf("got %q, want %q", text, parts)
+		}
+	}
+}
+
+var misleadingAdvice = regexp.MustCompile(`disk|recover|backup|drain|Fix the|reaches|has opened`)
+
 func TestBlockedLeaderHandsOverToAnUnblockedReplica(t *testing.T) {
-	runScenario(t, 3, defaults, func(_ *testing.T, c *scenario) {
+	runScenario(t, 3, defaults, func(t *testing.T, c *scenario) {
 		region := c.table("t", 1, 3)[0]
 		leader, followers, _ := c.roles(region)
 		c.block(region, followers[0], leader)
 		c.within(lease+time.Second, "the unblocked replica leads", func() bool { return followers[1].hasLease(region) })
 		c.wantLayout(region, followers[1], leader, followers[0])
+		c.awaitStatus("builds disagree", "Finish or roll back the upgrade", "gets a snapshot")
+		if s := c.healthStatus(); len(s.Problems) > 0 || *s.DatanodeFailures != 0 {
+			t.Errorf("the status is %s, with the problems %q", s, s.Problems)
+		}
+		leader.restartWith("v1")
+		followers[0].change(func() { followers[0].blocked = nil })
+		c.awaitCleanStatus()
 	})
 }
 
@@ -72,6 +99,8 @@ func TestRegionWaitsWhileAllReplicasAreBlocked(t *testing.T) {
 		region := c.table("t", 1, 3, unclean)[0]
 		leader, followers, _ := c.roles(region)
 		c.wantUnchanged(region, 2*repairing.repairAfter, func() { c.block(region, followers[0], followers[1], leader) })
+		c.wantBlockedOutage("builds disagree", "runs build (unknown), but the region needs build v1 (value too long)",
+			"Run build v1 on node ", "Stop that node in order")
 		c.wantVerdict(reserveStop("upgrade", followers[0].id), "")
 		if r := c.recoverRegion(region, true); !contains(r.Refusal, "needs build v1") {
 			t.Errorf("the recovery is not refused: %v", r)
@@ -93,6 +122,7 @@ func TestBlockedReplicasDontReplaceADeadLeader(t *testing.T) {
 		c.fallBehind(region, followers[1])
 		c.block(region, followers[0])
 		c.wantUnchanged(region, 2*defaults.downAfter, leader.kill)
+		c.wantBlockedOutage("needs build v1")
 		c.metricsHave(`metasrv_regions_without_leader{reason="in_sync_replicas_blocked"} 1`)
 		followers[0].restartWith("v1")
 		c.within(5*time.Second, "the restarted replica leads", func() bool { return followers[0].hasLease(region) })
@@ -130,5 +160,67 @@ func TestLastUnblockedReplicaKeepsTheRegion(t *testing.T) {
 		}
 		c.wantVerification(region, func() {}, "RESULT_INCOMPLETE", cause)
 		c.wantUnchanged(region, 0, func() { _ = leader.stop() })
+	})
+}
+
+func TestAdviceForBlockedReplicas(t *testing.T) {
+	runScenario(t, 0, defaults, func(_ *testing.T, c *scenario) {
+		for range 2 {
+			c.join(func(n *datanode) { n.build = "v2" })
+		}
+		region := c.table("t", 1, 2)[0]
+		leader, followers, _ := c.roles(region)
+		c.blockWith(region, &metasrvpb.BlockedReplica{NeededBuild: "v2"}, followers[0])
+		c.awaitStatus("its own build v2", "settings", "disk")
+		c.blockWith(region, &metasrvpb.BlockedReplica{NeededDataVersion: 2}, followers[0])
+		c.awaitStatus("runs build v2", "runs a build that supports data version 2")
+		c.blockWith(region, &metasrvpb.BlockedReplica{}, followers[0], leader)
+		c.awaitStatus("Run the release that ran before on node 1 or 2")
+	})
+}
+
+func TestBlockedReplicaCountsForTheMinimumOnlyWhileInSync(t *testing.T) {
+	runScenario(t, 2, defaults, func(t *testing.T, c *scenario) {
+		region := c.table("t", 1, 2, func(r *metasrvpb.CreateRequest) { r.MinInSyncReplicas = 2 })[0]
+		leader, followers, _ := c.roles(region)
+		c.block(region, followers[0])
+		if n := c.stats().GetReadOnlyRegions(); n != 0 {
+			t.Errorf("%d regions count as read-only", n)
+		}
+		followers[0].change(func() { followers[0].stalled = true })
+		time.Sleep(interval)
+		c.propose(region, &storagepb.RegionChange{
+			Change: &storagepb.RegionChange_SetInSync{SetInSync: &storagepb.SetInSync{ReplicaIds: []uint64{leader.replicaID(region)}}},
+		})
+		c.awaitStatus("below the minimum", "metactl region list --problem")
+		followers[0].change(func() { followers[0].stalled = false })
+	})
+}
+
+func TestBlockedLeaderThatRefusesItsPromotionIsNotFaulty(t *testing.T) {
+	runScenario(t, 2, defaults, func(t *testing.T, c *scenario) {
+		region := c.table("t", 1, 2)[0]
+		leader, followers, _ := c.roles(region)
+		c.block(region, followers[0], leader)
+		leader.change(func() { leader.refuses = errors.New("the replica is blocked") })
+		c.propose(region, &storagepb.RegionChange{Change: &storagepb.RegionChange_Elect{Elect: &storagepb.ElectReplica{ReplicaId: leader.replicaID(region)}}})
+		c.wantUnchanged(region, 5*lease, func() {})
+		if problem := c.status(leader).GetProblem(); problem != "" {
+			t.Errorf("the node has the problem %q", problem)
+		}
+		c.wantBlockedOutage("needs build v1")
+		leader.change(func() { leader.refuses = nil })
+		leader.restartWith("v1")
+		c.awaitWrites(region)
+	})
+}
+
+func TestDrainPassesOverBlockedReplicas(t *testing.T) {
+	runScenario(t, 3, defaults, func(_ *testing.T, c *scenario) {
+		region := c.table("t", 1, 2)[0]
+		leader, followers, free := c.roles(region)
+		c.block(region, followers[0])
+		c.run(drain(leader.id))
+		c.wantLayout(region, free[0], followers[0])
 	})
 }

@@ -47,6 +47,9 @@ type sharedNode struct {
 	// openDelay and openErr affect each opening of a region.
 	openDelay time.Duration
 	openErr   error
+	// build is the build of the next process. needs, if set, is why it can't open regions.
+	build string
+	needs *metasrvpb.BlockedReplica
 }
 
 // sharedProcess is one process of a sharedNode. It implements shared.Engine and shared.Creator.
@@ -61,6 +64,8 @@ type sharedProcess struct {
 	stop   context.CancelFunc
 	ended  chan struct{}
 	killed bool
+	// blocked has the latest opening of each region that has failed because of sharedNode.needs.
+	blocked map[metasrv.RegionID]*metasrvpb.BlockedReplica
 }
 
 // addSharedNode starts a datanode of store.
@@ -87,6 +92,8 @@ func (n *sharedNode) start() {
 	p.store = storetest.Intercept(n.store, p.intercept)
 	cfg := shared.Config{Store: p.store, Config: kit.Config{ID: metasrv.NodeID(n.id), Metasrv: c.clientConfig(p.host), Logger: logger()}}
 	cfg.Metasrv.DialOptions = append(cfg.Metasrv.DialOptions, grpc.WithTransportCredentials(c.pki.credentials("datanode")), grpc.WithStreamInterceptor(openAtOnce))
+	cfg.Metasrv.DialOptions = append(cfg.Metasrv.DialOptions, grpc.WithChainStreamInterceptor(p.reportBlocked))
+	cfg.Build = n.build
 	cfg.Addr, cfg.Keeper, cfg.Labels = n.ip()+":1", p.keeper, map[string]string{"side": fmt.Sprint(n.id % 2), "zone": string(rune('a' + n.id%3))}
 	cfg.Capacity = &metasrvpb.Capacity{RcusPerSecond: 100, WcusPerSecond: 100, CcusPerSecond: 1000}
 	cfg.FillNodeStat = func(_ context.Context, stat *metasrvpb.NodeStat) {
@@ -226,6 +233,9 @@ func (p *sharedProcess) Create(ctx context.Context, info shared.RegionInfo) erro
 }
 
 func (p *sharedProcess) Open(ctx context.Context, info shared.RegionInfo) (_ *openRegion, err error) {
+	if err := p.checkBlocked(info); err != nil {
+		return nil, err
+	}
 	var delay time.Duration
 	if p.n.c.locked(func() { delay, err = p.n.openDelay, p.n.openErr }); !sleep.For(ctx, delay) || err != nil {
 		return nil, errors.Join(err, ctx.Err())

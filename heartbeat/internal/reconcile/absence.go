@@ -79,7 +79,8 @@ func (c *Node) MissingReplicas(id metasrv.NodeID, at Observation, unopened bool)
 			}
 			lasts := a.duration(at)
 			_, damaged := c.reported.Damaged[a.Replica]
-			if a.Lost || a.SetBack || damaged || lasts >= at.Lease || unopened && c.isUnopened(a, at) {
+			_, blocked := c.reported.Blocked[a.Replica]
+			if a.Lost || a.SetBack || damaged || blocked || lasts >= at.Lease || unopened && c.isUnopened(a, at) {
 				found = append(found, NodeAbsence{Node: id, Absence: a.Absence, Since: a.since, For: lasts})
 			}
 		}

@@ -118,7 +118,7 @@ func (m *Monitor) clusterProblems(t *member.Term, status raftfsm.Status) (proble
 		problems = append(problems, health.NodesShareAddress(nodes, addr))
 	}
 	nodes, _ := t.Tracker.Nodes(view, time.Now()) // the list of nodes reports the error
-	problems = slices.Concat(problems, servingProblems(view, t.Tracker), damageProblems(view, t),
+	problems = slices.Concat(problems, servingProblems(view, t.Tracker), damageProblems(view, t), blockedProblems(view, t.Tracker),
 		schemaProblems(nodes), deletionProblems(view, t.Tracker, nodes), m.foreignNodeProblems(view, members, nodes))
 	if nodes = slices.DeleteFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.ProtocolError == "" }); len(nodes) > 0 {
 		problems = append(problems, health.NodeBreaksProtocol(nodes[0].ID, nodes[0].ProtocolError, len(nodes)-1))

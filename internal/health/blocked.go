@@ -1,0 +1,39 @@
+package health
+
+import (
+	"fmt"
+
+	"github.com/metasrv/metasrv/internal/nodehealth"
+)
+
+// ReplicasBlocked describes blocked replicas of regions that have another in-sync replica.
+func ReplicasBlocked(all []nodehealth.Blocked) Problem {
+	first := all[0]
+	advice := "Finish or roll back the upgrade of the program. The replica gets a snapshot from its leader by itself"
+	switch {
+	case first.NeededVersion != 0:
+		advice = fmt.Sprintf("Finish or roll back the upgrade of the program, so that node %d runs %s", first.Node, first.Need())
+	case first.IsLocal():
+		advice = fmt.Sprintf("Compare the settings of node %d with the other nodes, and look at its disk and its log. "+
+			"The replica gets a snapshot from its leader by itself", first.Node)
+	}
+	others := alsoAffected(all[1:], func(b nodehealth.Blocked) string { return fmt.Sprintf("region %s on node %d", b.Region, b.Node) })
+	return notice("blocked_replicas", "a replica of region %s is blocked and can't lead, because %s%s", first.Region, first.Reason(), others).
+		suchAs(nodeSubject(first.Node), regionSubject(first.Region)).
+		advise(advice).
+		inspect("To see the build of each node", "metactl node list").
+		run("Then check again", "metactl status").
+		withList(len(all))
+}
+
+// RegionsBlocked describes regions that serve no request until a node runs another program.
+func RegionsBlocked(all []nodehealth.BlockedRegion) Problem {
+	first := all[0]
+	others := alsoAffected(all[1:], func(b nodehealth.BlockedRegion) string { return "region " + b.Region.String() })
+	return degraded("blocked_regions", "region %s is blocked and serves no request, because %s%s", first.Region, first.Reason(), others).
+		suchAs(nodeSubject(first.Node), regionSubject(first.Region)).
+		AsOutage().
+		advise("No rows are lost. "+first.Remedy()).
+		run("To wait for the region", cmdAwaitCatchUp).
+		withList(len(all))
+}
