@@ -1,6 +1,7 @@
 package datanode
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/metasrv/metasrv"
@@ -43,4 +44,40 @@ func (v DataVersions) validate() error {
 		return metasrv.InvalidArgument("DataVersions", "is %d to %d, but Lowest must be at least 1, and at most Highest", v.Lowest, v.Highest)
 	}
 	return nil
+}
+
+// BlockedError says that a program can't apply the log of a region, although its files are intact.
+type BlockedError struct {
+	// NeededDataVersion is a version that the program lacks, or 0.
+	NeededDataVersion uint32
+	// NeededBuild is the build that has logged the write, if it is known.
+	NeededBuild string
+	Cause       string
+}
+
+// Error returns the cause, and what the region needs.
+func (e *BlockedError) Error() string {
+	switch {
+	case e.NeededDataVersion != 0:
+		return fmt.Sprintf("%s; it needs a build that supports data version %d", e.Cause, e.NeededDataVersion)
+	case e.NeededBuild != "":
+		return fmt.Sprintf("%s; build %s must run first", e.Cause, e.NeededBuild)
+	}
+	return e.Cause + "; the release that ran before must run first"
+}
+
+// AddTo adds the replica to a report. It leaves the cause out if the report has many already.
+func (e *BlockedError) AddTo(report *metasrvpb.ProgramReport, region metasrv.RegionID, replica metasrv.ReplicaID) {
+	blocked := &metasrvpb.BlockedReplica{
+		RegionId: uint64(region), ReplicaId: uint64(replica), NeededDataVersion: e.NeededDataVersion, NeededBuild: e.NeededBuild,
+	}
+	if len(report.Blocked) < maxDamageTexts {
+		blocked.Cause = errorText(errors.New(e.Cause))
+	}
+	report.Blocked = append(report.Blocked, blocked)
+}
+
+// DataVersionsOf converts the range in a message, which may be nil.
+func DataVersionsOf(r *metasrvpb.DataVersionRange) DataVersions {
+	return DataVersions{Lowest: r.GetLowest(), Highest: r.GetHighest()}
 }

@@ -27,6 +27,8 @@ const (
 	sealedFormat = 2
 	// sharedLogFormat applies after OpenShared. Earlier releases would find no logs.
 	sharedLogFormat = 3
+	// versionedFormat applies after RequireDataVersions. Earlier releases would ignore the versions.
+	versionedFormat = 4
 	// replicaPrefix begins the names of all files and folders of replicas.
 	replicaPrefix = "region-"
 	// tempSuffix marks files that can be deleted after a crash.
@@ -47,8 +49,8 @@ type identity struct {
 }
 
 func (id identity) format() int {
-	if id.Format == sharedLogFormat {
-		return sharedLogFormat
+	if id.Format == sharedLogFormat || id.Format == versionedFormat {
+		return id.Format
 	}
 	if len(id.Seals) > 0 {
 		return sealedFormat
@@ -215,12 +217,28 @@ func (f *Folder) SetSeals(seals []Seal) error {
 // markSharedLog keeps earlier releases from opening the folder. On a full disk, the next change of
 // the identity does that.
 func (f *Folder) markSharedLog() {
-	if id := *f.identity.Load(); id.Format != sharedLogFormat {
+	if id := *f.identity.Load(); id.Format < sharedLogFormat {
 		id.Format = sharedLogFormat
 		if f.saveIdentity(id) != nil {
 			f.identity.Store(&id)
 		}
 	}
+}
+
+// RequireDataVersions keeps programs on release 0.4.0 or earlier from opening the folder. Call it
+// before the folder gets an entry or a snapshot with a data version above 1.
+func (f *Folder) RequireDataVersions() error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	id := *f.identity.Load()
+	if id.Format == versionedFormat {
+		return nil
+	}
+	if err := f.checkPresent(); err != nil {
+		return err
+	}
+	id.Format = versionedFormat
+	return f.saveIdentity(id)
 }
 
 // Close unlocks the folder.

@@ -101,15 +101,10 @@ func (n *Node[R]) LookupInSync(route *Route) (r R, err error) {
 // that fails or takes a second. It returns Progress.Committed, or an error if the node doesn't
 // lead.
 func (n *Node[R]) ProbeFollowers(ctx context.Context, region metasrv.RegionID) (committed uint64, err error) {
-	state := n.manager.state(region)
-	var l *leadership
-	if state.Leads() {
-		l = n.manager.region(region).leading.Load()
+	l, hasLog, err := n.leadershipWithLog(region)
+	if err != nil {
+		return 0, err
 	}
-	if l == nil {
-		return 0, state.invalidRoute("the replica on this datanode is no region leader")
-	}
-	hasLog := func(f *Follower) bool { return f.match.Seq >= state.LogEnd.Seq }
 	for _, done := range []func(*Follower) bool{hasLog, newProbes()} {
 		err := l.await(ctx, confirmTimeout, func(f *Follower) bool { return done(f) || f.err != nil }, func(client.LeaseStatus) error { return nil })
 		if err != nil && !errors.Is(err, ErrFollowerFailed) {
@@ -119,6 +114,30 @@ func (n *Node[R]) ProbeFollowers(ctx context.Context, region metasrv.RegionID) (
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.committed, ctx.Err()
+}
+
+// AwaitFollowers waits until each required follower of a region has the log, and has responded to
+// one more CatchUp. It returns ErrFollowerFailed if one fails or takes a second.
+func (n *Node[R]) AwaitFollowers(ctx context.Context, region metasrv.RegionID) error {
+	l, hasLog, err := n.leadershipWithLog(region)
+	if err != nil {
+		return err
+	}
+	responded := newProbes()
+	return l.await(ctx, confirmTimeout, func(f *Follower) bool { return responded(f) && hasLog(f) }, func(client.LeaseStatus) error { return nil })
+}
+
+// leadershipWithLog returns the leadership of a region, and a function that reports whether a
+// follower has the leader's current log.
+func (n *Node[R]) leadershipWithLog(region metasrv.RegionID) (l *leadership, hasLog func(*Follower) bool, err error) {
+	state := n.manager.state(region)
+	if state.Leads() {
+		l = n.manager.region(region).leading.Load()
+	}
+	if l == nil {
+		return nil, nil, state.invalidRoute("the replica on this datanode is no region leader")
+	}
+	return l, func(f *Follower) bool { return f.match.Seq >= state.LogEnd.Seq }, nil
 }
 
 // newProbes returns a function that probes each follower once, and reports whether it has

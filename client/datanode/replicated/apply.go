@@ -5,38 +5,53 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
-// applyThrough applies the log up to the committed entry end.
+var errNoLongerLeads = metasrv.ErrNotReady.With("the replica has stopped leading its region")
+
+// applyThrough applies the log of a region leader up to the committed entry end.
 func (r *replica) applyThrough(end datanode.Position) error {
 	if r.applied().Seq >= end.Seq {
-		return nil
+		return r.checkNotBlocked()
 	}
 	if !r.commit(end) && r.applied().Seq < end.Seq { // after an unclean failover
 		return sharedlog.ErrNotInLog
 	}
-	return r.applyCommitted(end.Seq)
+	if err := r.applyCommitted(end.Seq); err != nil || r.applied().Seq >= end.Seq {
+		return err
+	}
+	return cmp.Or(r.checkNotBlocked(), error(errNoLongerLeads))
 }
 
-// commit marks the log as committed up to end, and reports whether it has that entry.
+// commit marks the log of a region leader as committed up to end, and reports whether it has that
+// entry.
 func (r *replica) commit(end datanode.Position) bool {
 	r.tailMu.Lock()
 	defer r.tailMu.Unlock()
 	has := r.log.Has(end)
 	if has {
-		r.committed.Store(max(r.committed.Load(), end.Seq))
+		raise(&r.committed, end.Seq)
+		raise(&r.ledThrough, end.Seq)
 	}
 	return has
 }
 
-// applyCommitted applies the committed entries, at least up to last.
+// canApply reports whether the next entry is committed, has an outcome or may get one here, and is
+// not after last.
+func (r *replica) canApply(last uint64) bool {
+	return r.applied().Seq < min(last, r.applicable()) && r.blocked.Load() == nil
+}
+
+// applyCommitted applies the entries up to last, as far as it can.
 func (r *replica) applyCommitted(last uint64) error {
-	for r.applied().Seq < min(last, r.committed.Load()) {
+	for r.canApply(last) {
 		if r.turn.Acquire(r.ctx, 1) != nil {
 			return context.Cause(r.ctx)
 		}
@@ -52,7 +67,7 @@ func (r *replica) applyCommitted(last uint64) error {
 func (r *replica) applySome() error {
 	const batches = 3
 	for range batches {
-		if r.applied().Seq >= r.committed.Load() || !r.turn.TryAcquire(1) {
+		if !r.canApply(math.MaxUint64) || !r.turn.TryAcquire(1) {
 			break
 		}
 		if err := r.applyAndEndTurn(); err != nil {
@@ -82,25 +97,42 @@ func (r *replica) applyAndEndTurn() error {
 	return nil
 }
 
-// applyBatch applies some committed entries, and stops after a request for a hash.
+// applyBatch applies some committed entries, and stops after a request for a hash. It returns no
+// entries if the replica is blocked.
 func (r *replica) applyBatch() ([]*datanodepb.Entry, error) {
-	_, entries, err := r.log.Read(r.applied().Seq, r.committed.Load(), batchBytes)
+	after := r.applied().Seq
+	last := min(r.applicable(), after+maxRefusals)
+	if last <= after || r.blocked.Load() != nil {
+		return nil, r.ctx.Err()
+	}
+	_, entries, err := r.log.Read(after, last, batchBytes)
 	if err = cmp.Or(r.ctx.Err(), err); err != nil || len(entries) == 0 {
 		return nil, err
 	}
 	if i := slices.IndexFunc(entries, (*datanodepb.Entry).GetHashState); i >= 0 {
 		entries = entries[:i+1]
 	}
+	last = after + uint64(len(entries))
+	f := r.newReferee(after, last)
+	f.leads, f.replayThrough, f.acceptThrough = last <= r.ledThrough.Load(), r.replayThrough, r.acceptThrough
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if err := r.progress.apply(entries, r.backend.apply); err != nil {
+	err = r.progress.apply(entries, r.backend.apply, f)
+	blocked := asBlockage(err)
+	if err != nil && blocked == nil {
 		if err = fmt.Errorf("apply the entries after %d: %w", r.progress.applied.Seq, err); errors.Is(err, errDiverged) {
 			r.diverge(err)
 		}
 		return nil, r.fail(err) // before a query sees the state
 	}
-	r.current.Store(r.progress.freeze())
+	if blocked != nil && !r.backend.hasPosition(r.progress.applied) {
+		blocked.spoiled = true
+	}
+	r.publishState(f, blocked)
 	r.log.Evict(r.progress.applied.Seq)
-	r.s.metrics.appliedEntries.Add(float64(len(entries)))
+	r.s.metrics.appliedEntries.Add(float64(r.progress.applied.Seq - after))
+	if blocked != nil {
+		return nil, nil
+	}
 	return entries, nil
 }

@@ -20,9 +20,10 @@ import (
 )
 
 const (
-	// divergedFile keeps a replica with a wrong state from opening. It has the reason.
+	// divergedFile keeps a replica with a wrong state from serving. It has the reason.
 	divergedFile = "DIVERGED"
-	// With acceptLossFile, an operator has a damaged replica opened with what is left of it.
+	// With acceptLossFile, an operator has a damaged replica opened with what is left of it. A blocked
+	// one then goes on without the writes that its program refuses.
 	acceptLossFile = "ACCEPT-LOSS"
 )
 
@@ -94,7 +95,7 @@ func (r *replica) readLog(after, last uint64, maxBytes int) (datanode.Position, 
 
 // checkIntact returns an error if the loaded state and the log may lack acknowledged writes.
 func (r *replica) checkIntact() error {
-	if reason, err := os.ReadFile(r.path(divergedFile)); !errors.Is(err, fs.ErrNotExist) {
+	if reason, err := os.ReadFile(r.path(divergedFile)); !errors.Is(err, fs.ErrNotExist) && r.readSpoiled() == nil {
 		return cmp.Or(err, errors.New(string(reason)))
 	}
 	if r.log.EndLost() {
@@ -124,6 +125,7 @@ func (r *replica) checkOrAcceptLoss() error {
 		end = r.applied()
 	}
 	r.logger.Warn("the replica goes on with what it has, as the file "+acceptLossFile+" asks", "log_sequence", end.Seq, "damage", damage)
+	r.acceptThrough = end.Seq
 	if err := r.log.Reset(end); err != nil {
 		return err
 	}

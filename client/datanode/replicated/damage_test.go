@@ -124,6 +124,9 @@ func TestLocalErrorOfApplyLosesNoWrite(t *testing.T) {
 					if got := c.count(1, nil); got != "3" { // no later write shows the difference
 						t.Errorf("the write has returned %s", got)
 					}
+					if role == "follower" && !errors.Is(fault, ErrEngineFailed) {
+						n = nil // a snapshot unblocks it
+					}
 					c.wantRebuilt(n, "3")
 				})
 			})
@@ -138,7 +141,7 @@ func TestErrorOfApplyDuringAReplayIsFound(t *testing.T) {
 		c.kill(followers[0])
 		followers[0].faults.failOnce("Apply", syscall.EIO)
 		c.start(followers[0])
-		c.wantRebuilt(followers[0], "3")
+		c.wantRebuilt(nil, "3")
 	})
 }
 
@@ -201,6 +204,7 @@ func TestOperatorAcceptsALoss(t *testing.T) {
 	}
 }
 
+// The last leader has lost its record of the outcomes, as after a power failure.
 func TestWriteThatTheLastLeaderRefusesInAReplayIsSaved(t *testing.T) {
 	simulateWith(t, onDisk, 1, func(t *testing.T, c *cluster) {
 		c.count(3, nil)
@@ -208,6 +212,7 @@ func TestWriteThatTheLastLeaderRefusesInAReplayIsSaved(t *testing.T) {
 		followers[0].stop()
 		followers[1].stop()
 		c.kill(leader)
+		c.must(os.Remove(filepath.Join(leader.dir, journalFile)))
 		leader.faults.failOnce("Apply", syscall.EIO)
 		c.start(leader)
 		c.count(1, nil)

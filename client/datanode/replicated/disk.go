@@ -78,6 +78,11 @@ func (b *diskBackend) load() (header *datanodepb.SnapshotHeader, err error) {
 	if err != nil || header.GetMachine() == 0 {
 		return nil, cmp.Or(err, errOtherKind)
 	}
+	// The engine may have applied the whole log, and an older program may misread its rows.
+	if version := max(stateVersionOf(header), b.r.lastLoggedVersion()); version > max(1, b.r.s.build.versions.Highest) {
+		b.r.setProgress(progressOf(header))
+		return header, b.r.s.build.checkVersion(version, "the replica")
+	}
 	m, err := b.open(slot(header.GetMachine()))
 	if err != nil {
 		return nil, err
@@ -91,7 +96,10 @@ func (b *diskBackend) load() (header *datanodepb.SnapshotHeader, err error) {
 	}
 	b.r.setProgress(p)
 	b.r.checkpointSeq.Store(header.GetSequence())
-	return header, b.drop(m.slot.other())
+	if err := b.drop(m.slot.other()); err != nil {
+		return nil, err
+	}
+	return header, b.r.s.build.checkVersion(b.r.versionOf(b.r.current.Load()), "the replica")
 }
 
 // replaceHeader saves an empty header for the only machine.
@@ -118,7 +126,7 @@ func (b *diskBackend) followEngine(p *progress) error {
 	case !b.r.log.Has(applied) || !b.r.log.Has(p.applied):
 		err = fmt.Errorf("%w: it lacks some of the entries %d to %d", sharedlog.ErrDamaged, p.applied.Seq+1, applied.Seq)
 	default:
-		err = p.replay(b.r.ctx, b.r.log.Read, applied.Seq, skipWrites)
+		err = p.replay(b.r.ctx, b.r.log.Read, applied.Seq, skipWrites, &referee{recorded: b.r.history.Slice(p.applied.Seq, applied.Seq)})
 	}
 	if err != nil && b.r.acceptsLoss() {
 		p.applied, p.refusals = applied, refusals{after: applied.Seq}
@@ -140,6 +148,11 @@ func (b *diskBackend) apply(batch Batch) error {
 	b.r.upkeep.applyRounds.Store(1)
 	defer b.r.upkeep.applyRounds.Store(0)
 	return b.machine.Load().Apply(batch)
+}
+
+func (b *diskBackend) hasPosition(p datanode.Position) bool {
+	stored, err := b.machine.Load().Applied()
+	return err == nil && stored == p
 }
 
 func (b *diskBackend) query(read Read) ([]byte, error) { return b.machine.Load().Query(read) }

@@ -71,6 +71,10 @@ func (b *diskBackend) loadSources(ctx context.Context, sources []source, keep fu
 		if err != nil {
 			return err
 		}
+		if err := b.announceVersion(b.machine.Load(), s.versionOf(v.frozenProgress)); err != nil {
+			v.close()
+			return err
+		}
 		err = v.copyRows(keep, func(rows []Row) error {
 			pinAll()
 			return cmp.Or(ctx.Err(), b.loadRows(b.machine.Load(), rows))
@@ -78,7 +82,7 @@ func (b *diskBackend) loadSources(ctx context.Context, sources []source, keep fu
 		if v.close(); err != nil {
 			return fmt.Errorf("copy region %s: %w", s.info.Region, err)
 		}
-		b.copy.cursors = append(b.copy.cursors, progress{applied: v.applied, schema: v.schema, ids: writeids.Merge(v.ids)})
+		b.copy.cursors = append(b.copy.cursors, progress{applied: v.applied, schema: v.schema, version: v.version, ids: writeids.Merge(v.ids)})
 	}
 	return nil
 }
@@ -89,7 +93,7 @@ func (b *diskBackend) followSources(ctx context.Context, sources []source, keep 
 	for i, s := range sources {
 		s.pinLog(sendTimeout)
 		cursor := &b.copy.cursors[i]
-		if err := cursor.replay(ctx, s.readLog, s.LogEnd().Seq, apply); err != nil {
+		if err := s.replay(ctx, cursor, s.LogEnd().Seq, apply); err != nil {
 			return fmt.Errorf("copy the log of region %s: %w", s.info.Region, err)
 		}
 		if cursor.refusals.last() > s.applied().Seq {
@@ -105,20 +109,14 @@ func (b *diskBackend) followSources(ctx context.Context, sources []source, keep 
 
 // applyKept applies the writes whose keys pass keep. The retries of the others never come here.
 func (b *diskBackend) applyKept(all Batch, keep func(string) bool) error {
-	kept := Batch{Position: datanode.InheritedEntry, Schema: all.Schema}
-	var places []int
 	for i, w := range all.Writes {
-		if keep(w.Key) {
-			kept.Writes, places = append(kept.Writes, w), append(places, i)
+		if !keep(w.Key) {
+			all.Writes[i].Refusal = errOutcomeLost
 		}
-		all.Writes[i].Refusal = errOutcomeLost
 	}
+	all.Position = datanode.InheritedEntry
 	m := b.machine.Load()
-	err := m.use(func() error { return m.Apply(kept) })
-	for i, place := range places {
-		all.Writes[place] = kept.Writes[i]
-	}
-	return err
+	return m.use(func() error { return applyUnrefused(all, m.Apply) })
 }
 
 func (b *diskBackend) completeCopy(_ context.Context, sources []source, _ func(string) bool) error {
@@ -126,8 +124,11 @@ func (b *diskBackend) completeCopy(_ context.Context, sources []source, _ func(s
 	for _, cursor := range b.copy.cursors {
 		from = append(from, cursor.freeze())
 	}
-	p, header := inherit(from, sources)
-	if err := b.syncAt(b.machine.Load(), header); err != nil {
+	p, header, err := b.r.inherit(from, sources)
+	if err == nil {
+		err = b.syncAt(b.machine.Load(), header)
+	}
+	if err != nil {
 		b.copy.cursors = nil
 		return err
 	}

@@ -90,8 +90,8 @@ func TestFaultySnapshotLeavesTheState(t *testing.T) {
 			_, err := leader.backend.writeSnapshot(snapshot)
 			n.must(err)
 			receive := func(data []byte) error {
-				return follower.backend.readSnapshot(bytes.NewReader(data), func(seq uint64, replace func() error) error {
-					return follower.install(seq, 1, replace)
+				return follower.backend.readSnapshot(bytes.NewReader(data), func(end datanode.Position, replace func() error) error {
+					return follower.install(end, 1, replace)
 				})
 			}
 			for i := range snapshot.Len() {

@@ -2,6 +2,7 @@ package replicated
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -38,16 +39,34 @@ func (b *diskBackend) readSnapshot(from io.Reader, install installer) error {
 		if header.GetMachine() == 0 {
 			return errOtherKind
 		}
+		version := cmp.Or(stateVersionOf(header), b.r.s.build.lowestVersion())
+		if err := b.r.s.build.checkVersion(version, "the snapshot"); err != nil {
+			return err
+		}
+		if err := b.r.s.storage.noteDataVersion(stateVersionOf(header)); err != nil {
+			return err
+		}
 		return b.withSpare(func(m *openMachine) error {
+			if err := b.announceVersion(m, version); err != nil {
+				return err
+			}
 			if err := b.receiveRows(m, data); err != nil {
 				return err
 			}
 			if err := b.syncAt(m, header); err != nil {
 				return err
 			}
-			return install(header.GetSequence(), func() error { return b.switchTo(m, header, progressOf(header)) })
+			return install(positionOf(header), func() error { return b.switchTo(m, header, progressOf(header)) })
 		})
 	})
+}
+
+// announceVersion tells a machine the data version of the rows that it will load.
+func (b *diskBackend) announceVersion(m *openMachine, version uint32) error {
+	if !b.r.s.build.versions.IsDeclared() {
+		return nil
+	}
+	return m.use(func() error { return m.Apply(Batch{DataVersion: version}) })
 }
 
 func (b *diskBackend) receiveRows(m *openMachine, data *bufio.Reader) error {
@@ -87,7 +106,8 @@ func (b *diskBackend) loadRows(m *openMachine, rows []Row) error {
 
 // syncAt makes a copy durable, at the position of header.
 func (b *diskBackend) syncAt(m *openMachine, header *datanodepb.SnapshotHeader) error {
-	if err := m.use(func() error { return m.Apply(Batch{Position: positionOf(header), Schema: header.GetSchema()}) }); err != nil {
+	last := Batch{Position: positionOf(header), Schema: header.GetSchema(), DataVersion: cmp.Or(stateVersionOf(header), b.r.s.build.lowestVersion())}
+	if err := m.use(func() error { return m.Apply(last) }); err != nil {
 		return err
 	}
 	return b.engine.sync()

@@ -10,12 +10,16 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/internal/outcomes"
 	"github.com/metasrv/metasrv/client/datanode/internal/writeids"
 	"github.com/metasrv/metasrv/client/frontend"
 	"github.com/metasrv/metasrv/internal/sleep"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	"github.com/metasrv/metasrv/router/partition"
 )
+
+// outcomeTimeout is how long a target waits for an outcome. An idle leader sends it within 2 s.
+const outcomeTimeout = 3 * time.Second
 
 var errSourceChanged = errors.New("a source has changed during the copy")
 
@@ -58,6 +62,9 @@ func (r *replica) Fill(ctx context.Context, replicas []datanode.Replica, keys *p
 	sources := make([]source, len(replicas))
 	for i, s := range replicas {
 		sources[i] = source{s.(*replica), s.LogEnd()}
+		if err := sources[i].checkNotBlocked(); err != nil {
+			return err
+		}
 	}
 	if slices.Equal(endsOf(sources), r.fill.reached) {
 		return nil
@@ -136,10 +143,14 @@ func (r *replica) FinishFill(ctx context.Context, sources []datanode.Replica, ke
 }
 
 // inherit returns the progress of a target, and the header of its snapshot.
-func inherit(from []*frozenProgress, sources []source) (progress, *datanodepb.SnapshotHeader) {
+func (r *replica) inherit(from []*frozenProgress, sources []source) (progress, *datanodepb.SnapshotHeader, error) {
 	p := progress{applied: datanode.InheritedEntry, refusals: refusals{after: datanode.InheritedEntry.Seq}}
+	p.version = r.versionOf(from[0])
 	var ids []writeids.History
 	for _, s := range from {
+		if version := r.versionOf(s); version != p.version {
+			return p, nil, fmt.Errorf("the regions have the data versions %d and %d; try again once they have the same", p.version, version)
+		}
 		ids = append(ids, s.ids)
 		if isNewer(s.schema, p.schema) {
 			p.schema = s.schema
@@ -151,7 +162,24 @@ func inherit(from []*frozenProgress, sources []source) (progress, *datanodepb.Sn
 	for _, s := range sources {
 		header.Sources = append(header.Sources, &datanodepb.LogPosition{Epoch: s.end.Epoch, Sequence: s.end.Seq})
 	}
-	return p, header
+	return p, header, nil
+}
+
+// versionOf returns the data version of the machine that has a state.
+func (r *replica) versionOf(p *frozenProgress) uint32 {
+	return cmp.Or(p.version, r.s.build.lowestVersion())
+}
+
+// replay applies the source's log to a copy, up to last. If another build has logged a write, it
+// waits for the outcome.
+func (s source) replay(ctx context.Context, p *progress, last uint64, to applier) error {
+	for began := time.Now(); ; s.awaitSettled(ctx) {
+		err := cmp.Or(s.checkNotBlocked(), p.replay(ctx, s.readLog, last, to, s.newReferee(p.applied.Seq, last)))
+		if b := asBlockage(err); b == nil || !b.unrecorded || time.Since(began) > outcomeTimeout {
+			return err
+		}
+		sleep.For(ctx, commitPollInterval)
+	}
 }
 
 // awaitSettled waits briefly until the source has applied its current log.
@@ -165,7 +193,8 @@ func (s source) awaitSettled(ctx context.Context) {
 
 // checkRefusals returns an error if a copy has refused a write that the source has applied.
 func (s source) checkRefusals(copied *frozenProgress) error {
-	if seq := firstApplied(copied.refusals.seqs, s.current.Load().outcomes(0, copied.applied.Seq)); seq != 0 {
+	refusing := &datanodepb.Outcomes{LastSequence: copied.applied.Seq, RefusedSequences: copied.refusals.seqs}
+	if seq := outcomes.FirstApplied(refusing, s.current.Load().outcomes(0)); seq != 0 {
 		return fmt.Errorf("the copy has refused write %d, which region %s has applied", seq, s.info.Region)
 	}
 	return nil

@@ -3,6 +3,7 @@ package replicated
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -28,11 +29,29 @@ const (
 
 var errNoScanner = metasrv.ErrNodeLacksAbility.With("the state machine has no method Scan")
 
-// memoryMachine is a StateMachine with the last schema that it got.
+// memoryMachine is a StateMachine with the last schema and data version that it got.
 type memoryMachine struct {
 	StateMachine
-	schema *metasrvpb.TableSchema
-	logger *slog.Logger
+	schema  *metasrvpb.TableSchema
+	version uint32
+	build   *build
+	logger  *slog.Logger
+}
+
+func (m *memoryMachine) setVersion(next uint32) {
+	if next <= m.version {
+		return
+	}
+	if machine, ok := m.StateMachine.(VersionedMachine); ok && m.build.versions.IsDeclared() {
+		machine.SetDataVersion(next)
+	}
+	m.version = next
+}
+
+// describe completes the header for a snapshot of the machine.
+func (m *memoryMachine) describe(header *datanodepb.SnapshotHeader) *datanodepb.SnapshotHeader {
+	header.DataVersion, header.Build = m.version, m.build.name
+	return header
 }
 
 func (m *memoryMachine) setSchema(next *metasrvpb.TableSchema) {
@@ -52,6 +71,7 @@ func (m *memoryMachine) apply(b Batch) error {
 			m.logger.Error("Apply panics; correct it, because each start applies this write again", "key", fmt.Sprintf("%.100s", running.Key))
 		}
 	}()
+	m.setVersion(b.DataVersion)
 	m.setSchema(b.Schema)
 	for i := range b.Writes {
 		running = &b.Writes[i]
@@ -71,16 +91,32 @@ func (m *memoryMachine) writeTo(w io.Writer) error {
 	return nil
 }
 
-// restore reads a snapshot into an empty machine. After an error, the machine is closed.
+// restore reads a snapshot into an empty machine. After an error, the machine is closed. The error
+// is a blockage if another build may be able to read the snapshot.
 func (m *memoryMachine) restore(header *datanodepb.SnapshotHeader, data io.Reader) error {
 	if header.GetMachine() != 0 {
 		return errors.Join(errOtherKind, m.close())
 	}
-	m.setSchema(header.GetSchema())
-	if err := m.Restore(data); err != nil {
-		return errors.Join(fmt.Errorf("StateMachine.Restore: %w", err), m.close())
+	version := max(1, header.GetDataVersion())
+	if header.GetSequence() == 0 && version != m.build.lowestVersion() { // the first entry may have any supported version
+		m.setVersion(m.build.lowestVersion())
+		m.setSchema(header.GetSchema())
+		return nil
 	}
-	return nil
+	if err := m.build.checkVersion(version, "the snapshot"); err != nil {
+		return errors.Join(err, m.close())
+	}
+	m.setVersion(version)
+	m.setSchema(header.GetSchema())
+	err := m.Restore(data)
+	if err == nil {
+		return nil
+	}
+	if author := header.GetBuild(); author != m.build.name && !errors.Is(err, ErrEngineFailed) {
+		cause := fmt.Sprintf("the program can't read the snapshot of another build: %.200q", err)
+		return errors.Join(&blockage{BlockedError: datanode.BlockedError{NeededBuild: author, Cause: cause}}, m.close())
+	}
+	return errors.Join(fmt.Errorf("StateMachine.Restore: %w", err), m.close())
 }
 
 func (m *memoryMachine) close() error {
@@ -99,13 +135,14 @@ type memoryBackend struct {
 }
 
 func (b *memoryBackend) emptyMachine(info datanode.ReplicaInfo) memoryMachine {
-	return memoryMachine{StateMachine: b.newMachine(info), logger: b.r.logger}
+	return memoryMachine{StateMachine: b.newMachine(info), build: &b.r.s.build, logger: b.r.logger}
 }
 
 // create makes a round trip with load, which shows a faulty Snapshot or Restore early.
 func (b *memoryBackend) create() error {
 	b.memoryMachine = b.emptyMachine(b.r.info)
-	return b.r.saveSnapshot(&datanodepb.SnapshotHeader{}, b.writeTo)
+	b.setVersion(b.build.lowestVersion())
+	return b.r.saveSnapshot(b.describe(&datanodepb.SnapshotHeader{}), b.writeTo)
 }
 
 func (b *memoryBackend) load() (header *datanodepb.SnapshotHeader, err error) {
@@ -114,7 +151,7 @@ func (b *memoryBackend) load() (header *datanodepb.SnapshotHeader, err error) {
 	if err := b.close(); err != nil {
 		return nil, err
 	}
-	if b.memoryMachine, header, err = b.restore(b.r.path(snapshotFile), b.r.info); err == nil {
+	if b.memoryMachine, header, err = b.restore(b.r.path(snapshotFile), b.r.info); err == nil || asBlockage(err) != nil {
 		b.r.setProgress(progressOf(header))
 		b.measureFile()
 	}
@@ -156,6 +193,9 @@ func (b *memoryBackend) scan(start, end string, yield func(string, []byte) bool)
 	return b.r.guard("Scan", func() error { return b.r.refusalOf(scanner.Scan(start, end, yield)) })
 }
 
+// hasPosition is true, because the position is saved with the state.
+func (b *memoryBackend) hasPosition(datanode.Position) bool { return true }
+
 func (b *memoryBackend) size() uint64 { return uint64(b.r.log.Bytes()) }
 
 func (b *memoryBackend) afterApply(entries []*datanodepb.Entry) func() {
@@ -193,8 +233,11 @@ func (b *memoryBackend) compact() {
 func (b *memoryBackend) checkpoint() error { return b.r.withTurn(b.save) }
 
 func (b *memoryBackend) save() error {
+	if b.StateMachine == nil {
+		return cmp.Or(b.r.checkNotBlocked(), error(errClosed))
+	}
 	b.logBytes = 0
-	if err := b.r.saveSnapshot(b.r.current.Load().header(), b.writeTo); errors.Is(err, ErrEngineFailed) {
+	if err := b.r.saveSnapshot(b.describe(b.r.current.Load().header()), b.writeTo); errors.Is(err, ErrEngineFailed) {
 		return b.r.fail(err)
 	} else if err != nil {
 		return err
@@ -244,7 +287,10 @@ func (b *memoryBackend) readSnapshot(from io.Reader, install installer) error {
 			if header.GetMachine() != 0 {
 				return errOtherKind
 			}
-			return install(header.GetSequence(), func() (err error) {
+			if err := b.r.s.storage.noteDataVersion(stateVersionOf(header)); err != nil {
+				return err
+			}
+			return install(positionOf(header), func() (err error) {
 				if err = b.r.replaceSnapshot(path); err == nil {
 					_, err = b.load()
 				}

@@ -10,8 +10,6 @@ import (
 	"slices"
 	"strconv"
 	"time"
-
-	"github.com/metasrv/metasrv/client/datanode"
 )
 
 const (
@@ -24,8 +22,8 @@ const (
 
 // Splitter is a StateMachine whose regions can be split and merged.
 type Splitter interface {
-	// CopyKeys adds the keys of from for which keep returns true. from has the receiver's type and
-	// schema. It must stay unchanged, and is closed later, so the two may share only immutable
+	// CopyKeys adds the keys of from for which keep returns true. from has the receiver's type,
+	// schema and data version. It must stay unchanged, and is closed later, so the two may share only immutable
 	// values. Like Apply, CopyKeys must be deterministic. After an error, the split is rolled back.
 	CopyKeys(from StateMachine, keep func(key string) bool) error
 }
@@ -69,6 +67,9 @@ func (b *memoryBackend) holdState(ctx context.Context, i int, s source) (heldSta
 		return b.loadLegacySource(ctx, i)
 	}
 	s.awaitSettled(ctx)
+	if err := s.checkNotBlocked(); err != nil {
+		return heldState{}, err
+	}
 	s.mu.RLock()
 	unlock := func() error {
 		s.mu.RUnlock()
@@ -81,7 +82,7 @@ func (b *memoryBackend) holdState(ctx context.Context, i int, s source) (heldSta
 	if s.ctx.Err() != nil {
 		return heldState{}, context.Cause(s.ctx)
 	}
-	state, err := b.loadState(ctx, i, s.info.Dir, s.readLog, s.end)
+	state, err := b.loadState(i, s.info.Dir, func(p *progress, to applier) error { return s.replay(ctx, p, s.end.Seq, to) })
 	if err == nil {
 		if err = s.checkRefusals(state.frozenProgress); err != nil {
 			err = errors.Join(err, state.release())
@@ -90,8 +91,8 @@ func (b *memoryBackend) holdState(ctx context.Context, i int, s source) (heldSta
 	return state, err
 }
 
-// loadState makes the state of source i from the snapshot in dir, and a log up to end.
-func (b *memoryBackend) loadState(ctx context.Context, i int, dir string, log logReader, end datanode.Position) (heldState, error) {
+// loadState makes the state of source i from the snapshot in dir, and what replay applies.
+func (b *memoryBackend) loadState(i int, dir string, replay func(*progress, applier) error) (heldState, error) {
 	info := b.r.info
 	info.Dir, info.New = filepath.Join(b.r.path(scratchDir), strconv.Itoa(i)), false
 	if err := errors.Join(os.RemoveAll(info.Dir), os.MkdirAll(info.Dir, 0o750)); err != nil {
@@ -102,7 +103,7 @@ func (b *memoryBackend) loadState(ctx context.Context, i int, dir string, log lo
 		return heldState{}, err
 	}
 	p := progressOf(header)
-	if err := p.replay(ctx, log, end.Seq, machine.apply); err != nil {
+	if err := replay(&p, machine.apply); err != nil {
 		return heldState{}, errors.Join(err, machine.close())
 	}
 	return heldState{machine.StateMachine, p.freeze(), machine.close}, nil
@@ -124,18 +125,24 @@ func (b *memoryBackend) buildFrom(states []heldState, sources []source, keep fun
 	slices.SortStableFunc(states, func(a, b heldState) int { return cmp.Compare(schemaRank(a.schema), schemaRank(b.schema)) })
 	var inherited []*frozenProgress
 	for _, s := range states {
+		inherited = append(inherited, s.frozenProgress)
+	}
+	p, header, err := b.r.inherit(inherited, sources)
+	if err != nil {
+		return err
+	}
+	b.setVersion(p.version)
+	for _, s := range states {
 		b.setSchema(s.schema)
 		if err := splitter.CopyKeys(s.machine, keep); err != nil {
 			return fmt.Errorf("CopyKeys: %w", err)
 		}
-		inherited = append(inherited, s.frozenProgress)
 	}
-	p, header := inherit(inherited, sources)
 	save := b.r.savePrepared
 	if slices.ContainsFunc(sources, source.mayBeLarge) {
 		save = b.r.saveSnapshot
 	}
-	if err := save(header, b.writeTo); err != nil {
+	if err := save(b.describe(header), b.writeTo); err != nil {
 		return err
 	}
 	b.r.setProgress(p)

@@ -27,7 +27,7 @@ func (s *service) catchUpForRead(ctx context.Context, route *datanode.Route) (r 
 		err = r.applyThrough(end)
 	}
 	if err == nil {
-		err = r.confirmRefusals(ctx)
+		err = r.confirmOutcomes(ctx)
 	}
 	return r, end, err
 }
@@ -62,6 +62,8 @@ func (r *replica) checkReadable(end datanode.Position, route *datanode.Route) er
 	switch p := r.current.Load(); {
 	case r.ctx.Err() != nil:
 		return context.Cause(r.ctx)
+	case r.blocked.Load() != nil:
+		return cmp.Or(r.checkNotBlocked(), error(errClosed))
 	case p.applied.Seq < end.Seq:
 		return &datanode.InvalidRouteError{Region: r.info.Region, Message: "a snapshot has replaced the state during the read"}
 	case !schema.Serves(p.schema, route.GetSchemaVersion()):
@@ -77,7 +79,7 @@ func (r *replica) query(end datanode.Position, request *datanodepb.ReadRequest) 
 		return nil, err
 	}
 	err = r.guard("Query", func() (err error) {
-		value, err = r.backend.query(Read{Key: string(request.GetKey()), Query: request.GetQuery(), Schema: r.progress.schema})
+		value, err = r.backend.query(Read{Key: string(request.GetKey()), Query: request.GetQuery(), Schema: r.progress.schema, DataVersion: r.versionOf(r.current.Load())})
 		return r.refusalOf(err)
 	})
 	r.info.Units.Read(max(1, len(value)))

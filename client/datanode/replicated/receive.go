@@ -1,9 +1,11 @@
 package replicated
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"os"
 
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
@@ -17,20 +19,63 @@ func (s *service) Append(ctx context.Context, request *datanodepb.AppendRequest)
 		for _, e := range request.GetEntries() {
 			bytes += sharedlog.EntrySize(e)
 		}
-		if r, err = found, found.checkNotHanging(); err == nil {
-			resp, err = r.storeEntries(request)
-		}
+		r = found
+		resp, err = r.receive(request)
 		return bytes, err
 	})
 	if err != nil || resp.Ack == nil {
 		return resp, datanode.ToGRPC(err)
 	}
 	resp.Ack.Incarnation, resp.Ack.SchemaVersion = ack.GetIncarnation(), ack.GetSchemaVersion()
-	if err := r.applySome(); err != nil {
+	if err := r.completeAppend(request, resp); err != nil {
 		return nil, datanode.ToGRPC(err)
 	}
-	r.compareWithLeader(request, resp)
 	return resp, nil
+}
+
+// receive stores the entries and the outcomes of a request.
+func (r *replica) receive(request *datanodepb.AppendRequest) (*datanodepb.AppendResponse, error) {
+	if err := cmp.Or(r.checkNotHanging(), r.admitEntries(request.GetEntries())); err != nil {
+		return nil, err
+	}
+	resp, err := r.storeEntries(request)
+	if err != nil {
+		return nil, err
+	}
+	resp.Build, resp.DataVersions = r.s.build.name, r.s.build.versions.Proto()
+	if resp.GetAck() == nil {
+		return resp, nil
+	}
+	return resp, r.adoptLeaderOutcomes(request, resp.GetAck().GetLogSequence())
+}
+
+// admitEntries prepares the folder for entries. A blocked replica can't shorten its log, so it must
+// leave room for the others.
+func (r *replica) admitEntries(entries []*datanodepb.Entry) error {
+	if len(entries) == 0 {
+		return nil
+	}
+	if blocked := r.checkNotBlocked(); blocked != nil && r.s.storage.checkRoom(0) != nil {
+		return blocked
+	}
+	return r.s.storage.noteDataVersion(entries[len(entries)-1].GetDataVersion())
+}
+
+// completeAppend applies entries, and adds the recorded outcomes to a response with an Ack.
+func (r *replica) completeAppend(request *datanodepb.AppendRequest, resp *datanodepb.AppendResponse) error {
+	if err := cmp.Or(r.applySome(), r.syncOutcomes()); err != nil {
+		return err
+	}
+	matched := resp.GetAck().GetLogSequence()
+	resp.Outcomes = r.history.Slice(request.GetOutcomes().GetAfterSequence(), matched)
+	if r.blocked.Load() != nil {
+		r.log.Evict(matched)
+	}
+	if request.GetBuild() == "" && r.wantsSnapshot() { // a leader of release 0.4.0 lacks Fetch
+		r.fetches.count(r.leaderBuild.Load())
+		resp.Ack, resp.NeedsSnapshot = nil, true
+	}
+	return nil
 }
 
 // storeEntries works like AppendEntries in Raft.
@@ -71,21 +116,19 @@ func (r *replica) storeEntries(request *datanodepb.AppendRequest) (*datanodepb.A
 	return &datanodepb.AppendResponse{Ack: &datanode.Ack{LogEpoch: match.Epoch, LogSequence: match.Seq}}, nil
 }
 
-// installReader reads the data of an Install stream.
-type installReader struct {
-	stream datanodepb.Replication_InstallServer
-	part   []byte
+// partReader reads a snapshot that arrives in parts.
+type partReader struct {
+	next func() ([]byte, error)
+	part []byte
 }
 
-func (r *installReader) Read(p []byte) (int, error) {
+func (r *partReader) Read(p []byte) (n int, err error) {
 	for len(r.part) == 0 {
-		request, err := r.stream.Recv()
-		if err != nil {
+		if r.part, err = r.next(); err != nil {
 			return 0, err
 		}
-		r.part = request.GetData()
 	}
-	n := copy(p, r.part)
+	n = copy(p, r.part)
 	r.part = r.part[n:]
 	return n, nil
 }
@@ -100,9 +143,13 @@ func (s *service) Install(stream datanodepb.Replication_InstallServer) error {
 	if err != nil {
 		return datanode.ToGRPC(err)
 	}
-	err = r.backend.readSnapshot(&installReader{stream: stream}, func(seq uint64, replace func() error) error {
+	parts := &partReader{next: func() ([]byte, error) {
+		request, err := stream.Recv()
+		return request.GetData(), err
+	}}
+	err = r.backend.readSnapshot(parts, func(end datanode.Position, replace func() error) error {
 		_, err := s.node.Follow(stream.Context(), first.GetRoute(), func(*replica) (int, error) {
-			return 0, r.withTurn(func() error { return r.install(seq, first.GetRoute().GetLeaderEpoch(), replace) })
+			return 0, r.withTurn(func() error { return r.install(end, first.GetRoute().GetLeaderEpoch(), replace) })
 		})
 		return err
 	})
@@ -112,22 +159,36 @@ func (s *service) Install(stream datanodepb.Replication_InstallServer) error {
 	return stream.SendAndClose(&datanodepb.InstallResponse{})
 }
 
-// install replaces the state by a snapshot that ends with entry seq, from the leader of epoch.
-func (r *replica) install(seq, epoch uint64, replace func() error) error {
+// install replaces the state by a snapshot that ends with the entry end, from the leader of epoch.
+func (r *replica) install(end datanode.Position, epoch uint64, replace func() error) error {
 	r.tailMu.Lock()
 	defer r.tailMu.Unlock()
-	if end := r.LogEnd(); end.Seq >= seq && (r.matchedEpoch == epoch || end.Epoch == epoch) {
+	if r.unblocks(end) {
+		return r.replaceState(replace)
+	}
+	if own := r.LogEnd(); own.Seq >= end.Seq && (r.matchedEpoch == epoch || own.Epoch == epoch) {
 		return nil // a late snapshot must not remove acknowledged entries
 	}
-	if applied := r.applied().Seq; applied >= seq {
+	if applied := r.applied().Seq; applied >= end.Seq {
 		r.logger.Error("the region leader lacks writes that this replica has applied", "applied", applied)
 	}
+	r.history.Reset() // the outcomes may belong to entries that the leader lacks
+	return r.replaceState(replace)
+}
+
+// replaceState installs a snapshot. The caller has the turn, and holds r.tailMu.
+func (r *replica) replaceState(replace func() error) error {
 	err := replace()
-	if err == nil {
-		err = errors.Join(r.alignLog(), r.lastHash.store(datanode.StateHash{}))
+	blocked := asBlockage(err)
+	if err == nil || blocked != nil {
+		err = errors.Join(r.alignLog(), r.lastHash.store(datanode.StateHash{}), os.RemoveAll(r.path(divergedFile)))
 	}
 	if err != nil { // the files and the memory may disagree until a restart
 		return r.fail(fmt.Errorf("install a snapshot: %w", err))
+	}
+	if r.blocked.Swap(blocked) != nil && blocked == nil {
+		r.logger.Info("the region leader's snapshot has unblocked the replica")
+		r.log.Release(r.checkpointSeq.Load())
 	}
 	r.s.metrics.installedSnapshots.Inc()
 	return nil

@@ -84,8 +84,8 @@ func TestFollowerStoresDuringASnapshotAndKnowsRetries(t *testing.T) {
 
 // append does what service.Append does to a replica.
 func (r *replica) append(request *datanodepb.AppendRequest) (*datanodepb.AppendResponse, error) {
-	resp, err := r.storeEntries(request)
-	if resp.GetAck() == nil {
+	resp, err := r.receive(request)
+	if resp.GetAck() == nil || err != nil {
 		return resp, err
 	}
 	return resp, r.applySome()

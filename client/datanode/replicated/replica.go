@@ -1,6 +1,7 @@
 package replicated
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -28,11 +29,14 @@ var errClosed = metasrv.ErrNotReady.With("the replica is closed")
 
 // backend keeps the state of one replica in a StateMachine or in an Engine.
 type backend interface {
-	// create saves an empty state, and load opens the saved one. They run before all other calls.
+	// create saves an empty state, and load opens the saved one. They run before all other calls. If
+	// the program can't use the state, load returns the header and a blockage.
 	create() error
 	load() (*datanodepb.SnapshotHeader, error)
-	// The caller of apply and close has the replica's turn and its lock.
+	// The caller of apply, hasPosition and close has the replica's turn and its lock.
 	apply(Batch) error
+	// hasPosition reports whether the state names the given entry as its last one.
+	hasPosition(datanode.Position) bool
 	close() error
 	// The caller of query has the read lock.
 	query(Read) ([]byte, error)
@@ -58,8 +62,9 @@ type backend interface {
 	endCopy()
 }
 
-// installer may call replace, with the turn, to make the snapshot up to seq the replica's state.
-type installer func(seq uint64, replace func() error) error
+// installer may call replace, with the turn, to make the snapshot up to end the replica's state.
+// replace returns a blockage as backend.load does.
+type installer func(end datanode.Position, replace func() error) error
 
 // replica implements datanode.Replica with a log, and a state that has only committed entries.
 type replica struct {
@@ -94,6 +99,11 @@ type replica struct {
 	committed    atomic.Uint64
 	matchedEpoch uint64
 
+	// blocked is nil unless the program can't go on with the log.
+	blocked atomic.Pointer[blockage]
+	fetches fetchBackoff
+
+	outcomeState
 	leaderState
 	fill     fillState
 	lastHash hashFile
@@ -125,18 +135,28 @@ func (r *replica) open() error {
 	if err := r.recoverPrepared(); err != nil {
 		return err
 	}
+	if r.history = r.s.storage.journal.History(r.id()); r.info.New {
+		r.history.Reset()
+	}
 	header, err := r.backend.load()
-	if err != nil {
+	blocked := asBlockage(err)
+	if err != nil && blocked == nil {
 		return err
 	}
 	if err := r.checkOrAcceptLoss(); err != nil {
 		return err
 	}
+	if blocked = cmp.Or(r.readSpoiled(), blocked); blocked != nil {
+		r.block(blocked)
+	}
 	r.lastHash.load(r.path(hashFileName))
+	raise(&r.s.storage.dataVersion, uint64(max(r.current.Load().version, r.lastLoggedVersion())))
 	if !r.info.HasRole && r.LogEnd().Seq == 0 && (header.GetFilling() || header.GetSequence() == 0) {
 		return r.resumeFill(header)
 	}
-	return errors.Join(r.alignLog(), os.RemoveAll(r.path(legacySourcesDir)))
+	err = errors.Join(r.alignLog(), os.RemoveAll(r.path(legacySourcesDir)))
+	r.replayThrough = r.LogEnd().Seq
+	return err
 }
 
 func (r *replica) prepareFiles() (err error) {
@@ -160,10 +180,13 @@ func (r *replica) prepareFiles() (err error) {
 func (r *replica) alignLog() error {
 	applied := r.applied()
 	r.committed.Store(applied.Seq)
-	if r.log.Has(applied) {
-		return nil
+	if !r.log.Has(applied) {
+		if err := r.log.Reset(applied); err != nil {
+			return err
+		}
 	}
-	return r.log.Reset(applied)
+	r.alignOutcomes()
+	return nil
 }
 
 func (r *replica) id() sharedlog.ID { return sharedlog.ID{Region: r.info.Region, Replica: r.info.ID} }

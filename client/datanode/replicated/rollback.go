@@ -60,6 +60,6 @@ func (r *replica) encodeWrites(seq uint64, encoder *json.Encoder) error {
 
 // saveWritesFrom makes a rollback folder with at least the entries from seq on.
 func (r *replica) saveWritesFrom(seq uint64) error {
-	after, _, _ := r.log.Read(seq-1, 0, 0) // without that entry, the whole state is saved
+	after, _ := r.log.Position(seq - 1) // without that entry, the whole state is saved
 	return r.s.storage.folder.WriteRollback(r.s.node.State(r.info.Region), after, func(dir string) error { return r.SaveRollback(r.ctx, after, dir) })
 }

@@ -8,8 +8,10 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
@@ -44,6 +46,7 @@ func runDatanode(ctx context.Context, cfg Config, p program) (err error) {
 	if err := cfg.prepareConnections(); err != nil {
 		return err
 	}
+	cfg.findBuild()
 	if cfg.Listener != nil {
 		defer cfg.Listener.Close()
 	}
@@ -65,6 +68,8 @@ func runDatanode(ctx context.Context, cfg Config, p program) (err error) {
 	if err := s.open(cfg); err != nil {
 		return err
 	}
+	saving, release := watchStop(ctx, cfg, func() int { return len(s.storage.intact()) })
+	defer release()
 	if running.Err() == nil {
 		err = s.serve(cfg, s.register, func(work *sync.WaitGroup) error {
 			s.storage.maintain(s.stopped, work)
@@ -74,8 +79,15 @@ func runDatanode(ctx context.Context, cfg Config, p program) (err error) {
 	if err == nil && ctx.Err() == nil {
 		err = context.Cause(running)
 	}
+	if err != nil || s.failed.Load() {
+		return errors.Join(err, s.close())
+	}
+	return s.saveAndClose(saving)
+}
+
+func (s *service) close() error {
 	defer s.streams.Close()
-	return errors.Join(err, s.node.Close(), s.peers.Close())
+	return errors.Join(s.node.Close(), s.peers.Close())
 }
 
 // prepareConnections sets the addresses, and applies c.TLS.
@@ -103,6 +115,8 @@ func (s *service) register(server *grpc.Server) {
 
 func (s *service) open(cfg Config) (err error) {
 	s.pacer = pacer.New(cfg.pacingCondition())
+	s.fetchSlots, s.versionSlots = semaphore.NewWeighted(maxFetches), semaphore.NewWeighted(maxVersionEntries)
+	cfg.ReportProgram = s.reportProgram
 	cfg.WithoutAbilities |= s.missingAbilities()
 	if s.openEngine != nil {
 		cfg.MaxPrepareTime = cmp.Or(cfg.MaxPrepareTime, enginePrepareTime)
@@ -133,17 +147,29 @@ func (c *Config) pacingCondition() func() bool {
 
 // process is what datanodes with a disk and with a shared store have in common.
 type process struct {
+	build         build
 	metrics       *metrics
 	logger        *slog.Logger
 	streamsWrites bool
 	// stopped ends after the handover, and aborted when the last requests must give up.
 	stopped, aborted context.Context
-	// fail stops the datanode.
-	fail context.CancelCauseFunc
+	// fail stops the datanode. After an error, failed is true, and the stop saves no state.
+	fail   context.CancelCauseFunc
+	failed *atomic.Bool
 }
 
-func newProcess(cfg Config, fail context.CancelCauseFunc) process {
-	return process{metrics: newMetrics(), logger: cmp.Or(cfg.Logger, slog.Default()).With("node_id", cfg.ID), streamsWrites: cfg.StreamWrites, fail: fail}
+func newProcess(cfg Config, stop context.CancelCauseFunc) process {
+	failed := &atomic.Bool{}
+	fail := func(cause error) {
+		if cause != nil && !errors.Is(cause, grpc.ErrServerStopped) {
+			failed.Store(true)
+		}
+		stop(cause)
+	}
+	return process{
+		build: buildOf(cfg), metrics: newMetrics(), logger: cmp.Or(cfg.Logger, slog.Default()).With("node_id", cfg.ID),
+		streamsWrites: cfg.StreamWrites, fail: fail, failed: failed,
+	}
 }
 
 // serve serves requests and metrics until runNode has handed the regions over. It then waits for

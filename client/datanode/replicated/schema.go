@@ -51,23 +51,34 @@ type purpose int
 const (
 	forSchema purpose = iota
 	forHash
-	forExpiry
+	forNothing
 )
 
 // appendSchemaEntry appends and applies an entry with the replica's schema.
 func (r *replica) appendSchemaEntry(ctx context.Context, route *datanode.Route, why purpose) (datanode.Position, error) {
-	return r.appendAsLeader(ctx, route, func(epoch uint64) error {
+	return r.appendAsLeader(ctx, route, func(log logWriter) error {
 		schema := cmp.Or(r.table.Load().GetSchema(), &metasrvpb.TableSchema{})
-		if why == forSchema && r.schemaEntry.GetEpoch() == epoch && r.schemaEntry.GetSchema() == schema {
+		if why == forSchema && r.schemaEntry.GetEpoch() == log.epoch && r.schemaEntry.GetSchema() == schema {
 			return nil
 		}
-		entry := &datanodepb.Entry{Epoch: epoch, Schema: schema, TimeMs: time.Now().UnixMilli(), HashState: why == forHash}
-		if err := r.log.Append(r.LogEnd(), []*datanodepb.Entry{entry}); err != nil {
+		entry := &datanodepb.Entry{Schema: schema, TimeMs: time.Now().UnixMilli(), HashState: why == forHash}
+		if err := log.append(entry); err != nil {
 			return err
 		}
 		r.schemaEntry = entry
 		return nil
 	})
+}
+
+// appendEmptyEntry logs an entry that has only the time and the data version, if the replica leads.
+func (r *replica) appendEmptyEntry(ctx context.Context) error {
+	state := r.s.node.State(r.info.Region)
+	if !state.Leads() {
+		return errNoLongerLeads
+	}
+	route := &datanode.Route{RegionId: uint64(state.Region), ReplicaId: uint64(r.info.ID), LeaderEpoch: state.Epoch}
+	_, err := r.appendSchemaEntry(ctx, route, forNothing)
+	return err
 }
 
 // schemaRank orders schemas. It is 0 for nil.

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -18,6 +17,7 @@ import (
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/conns"
+	"github.com/metasrv/metasrv/client/datanode/internal/outcomes"
 	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
@@ -33,36 +33,12 @@ const (
 	maxSearchSteps = 8
 )
 
-// comparison says up to which entry the outcomes of a follower's process equal the leader's.
-type comparison struct{ incarnation, seq uint64 }
-
-// comparisons has a comparison for each node with a follower.
-type comparisons struct {
-	mu     sync.Mutex
-	byNode map[uint64]comparison
-}
-
-func (c *comparisons) get(node uint64) comparison {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.byNode[node]
-}
-
-func (c *comparisons) set(node uint64, to comparison) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.byNode == nil {
-		c.byNode = map[uint64]comparison{}
-	}
-	c.byNode[node] = to
-}
-
 // sender is one call of CatchUp.
 type sender struct {
 	r    *replica
 	conn *grpc.ClientConn
 	datanode.Progress
-	compared comparison
+	known followerInfo
 }
 
 // CatchUp implements datanode.Replica.
@@ -71,13 +47,16 @@ func (r *replica) CatchUp(ctx context.Context, f *datanode.Follower) (ack *datan
 	if s.conn, err = r.s.peers.Get(conns.NodeFromPeer(s.Peer)); err != nil {
 		return nil, err
 	}
-	if s.Known {
-		after, s.compared = s.Match.Seq, r.comparisons.get(s.Peer.GetId())
+	if s.known = r.followers.get(s.Peer.GetId()); s.Known {
+		after = s.Match.Seq
+	} else {
+		s.known.recorded = 0
 	}
 	for range maxSearchSteps {
 		resp, err := s.sendEntries(ctx, after)
 		if after = resp.GetRetrySequence(); errors.Is(err, sharedlog.ErrNotInLog) || resp.GetNeedsSnapshot() {
 			after, err = s.sendSnapshot(ctx)
+			s.known.recorded = 0
 		}
 		if err != nil || resp.GetAck() != nil {
 			return resp.GetAck(), err
@@ -101,18 +80,20 @@ func (s *sender) sendEntries(ctx context.Context, after uint64) (*datanodepb.App
 	if err != nil {
 		return nil, err
 	}
+	s.known.build, s.known.versions = resp.GetBuild(), new(datanode.DataVersionsOf(resp.GetDataVersions()))
 	if resp.GetAck() == nil {
 		return resp, nil
 	}
 	if !request.Complete && !s.Required {
 		s.r.pinLog(sendTimeout)
 	}
-	if s.compared.seq > 0 && s.compared.incarnation != resp.Ack.GetIncarnation() { // it has applied its log again
-		s.compared = comparison{}
+	if s.known.recorded > 0 && s.known.incarnation != resp.Ack.GetIncarnation() { // it may have lost outcomes
+		s.known.recorded = 0
 		return &datanodepb.AppendResponse{RetrySequence: resp.Ack.GetLogSequence()}, nil
 	}
-	seq := min(request.Outcomes.GetLastSequence(), cmp.Or(resp.GetOutcomes(), request.Outcomes).GetLastSequence())
-	s.r.comparisons.set(s.Peer.GetId(), comparison{resp.Ack.GetIncarnation(), seq})
+	s.known.incarnation = resp.Ack.GetIncarnation()
+	s.known.recorded = min(request.Outcomes.GetLastSequence(), cmp.Or(resp.GetOutcomes(), request.Outcomes).GetLastSequence())
+	s.r.noteFollower(s.Peer.GetId(), s.known)
 	return resp, nil
 }
 
@@ -134,7 +115,10 @@ func (s *sender) newRequest(ctx context.Context, after uint64) (*datanodepb.Appe
 	request := &datanodepb.AppendRequest{
 		Route: s.Route, PreviousEpoch: previous.Epoch, PreviousSequence: after, Entries: entries,
 		CommittedSequence: s.Committed, Complete: last == end,
-		Outcomes: r.current.Load().outcomes(s.compared.seq, last), LeaderPrevails: !s.InSync,
+		Outcomes: r.history.Slice(s.known.recorded, last), LeaderPrevails: !s.InSync, Build: r.s.build.name,
+	}
+	if seq := r.doubtful.Load(); seq > r.confirmed.Load() && s.InSync && s.known.build == r.s.build.name {
+		request.OutcomesAreDoubtful = outcomes.Covers(request.Outcomes, seq)
 	}
 	if throttled {
 		err = r.s.node.CopyLimiter().Wait(ctx, proto.Size(request))
@@ -142,43 +126,47 @@ func (s *sender) newRequest(ctx context.Context, after uint64) (*datanodepb.Appe
 	return request, err
 }
 
-// installWriter sends a snapshot in parts. onPart gets the number of bytes so far.
-type installWriter struct {
-	stream  datanodepb.Replication_InstallClient
+// partWriter sends a snapshot in parts. onPart gets the number of bytes so far.
+type partWriter struct {
+	ctx     context.Context
+	send    func(part []byte) error
 	limiter *client.CopyLimiter
 	onPart  func(sent int64)
 	sent    int64
 }
 
-func (w *installWriter) Write(p []byte) (int, error) {
+func (w *partWriter) Write(p []byte) (int, error) {
 	for part := range slices.Chunk(p, w.limiter.PartSize(batchBytes)) {
 		w.sent += int64(len(part))
 		w.onPart(w.sent)
-		if err := w.limiter.Wait(w.stream.Context(), len(part)); err != nil {
+		if err := w.limiter.Wait(w.ctx, len(part)); err != nil {
 			return 0, err
 		}
-		if err := w.send(&datanodepb.InstallRequest{Data: part}); err != nil {
+		if err := w.send(part); err != nil {
 			return 0, err
 		}
 	}
 	return len(p), nil
 }
 
-func (w *installWriter) send(request *datanodepb.InstallRequest) error {
-	if err := w.stream.Send(request); !errors.Is(err, io.EOF) {
+func sendInstall(stream datanodepb.Replication_InstallClient, request *datanodepb.InstallRequest) error {
+	if err := stream.Send(request); !errors.Is(err, io.EOF) {
 		return err
 	}
-	_, err := w.stream.CloseAndRecv() // it has the follower's error
+	_, err := stream.CloseAndRecv() // it has the follower's error
 	return cmp.Or(err, io.ErrClosedPipe)
 }
 
 // sendSnapshot sends the state, and returns its last entry.
 func (s *sender) sendSnapshot(ctx context.Context) (seq uint64, err error) {
+	if err := s.checkSnapshotIsUsable(); err != nil {
+		return 0, err
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stalled := time.AfterFunc(sendTimeout, cancel)
 	defer stalled.Stop()
-	w := &installWriter{onPart: func(sent int64) {
+	w := &partWriter{ctx: ctx, onPart: func(sent int64) {
 		timeout := sendTimeout + time.Duration(sent/minInstallRate)*time.Second
 		stalled.Reset(timeout)
 		s.r.pinLog(timeout)
@@ -186,16 +174,30 @@ func (s *sender) sendSnapshot(ctx context.Context) (seq uint64, err error) {
 	if s.Backlog > 0 {
 		w.limiter = s.r.s.node.CopyLimiter()
 	}
-	if w.stream, err = datanodepb.NewReplicationClient(s.conn).Install(ctx); err != nil {
+	stream, err := datanodepb.NewReplicationClient(s.conn).Install(ctx)
+	if err != nil {
 		return 0, err
 	}
-	if err := w.send(&datanodepb.InstallRequest{Route: s.Route}); err != nil {
+	if err := sendInstall(stream, &datanodepb.InstallRequest{Route: s.Route}); err != nil {
 		return 0, err
 	}
+	w.send = func(part []byte) error { return sendInstall(stream, &datanodepb.InstallRequest{Data: part}) }
 	defer func() { s.r.s.metrics.sentSnapshotBytes.Add(float64(w.sent)) }()
 	s.r.pinLog(sendTimeout)
 	if seq, err = s.r.backend.writeSnapshot(w); err == nil {
-		_, err = w.stream.CloseAndRecv()
+		_, err = stream.CloseAndRecv()
 	}
 	return seq, err
+}
+
+// checkSnapshotIsUsable returns an error if the state is wrong, or has a data version that the
+// follower is known to lack.
+func (s *sender) checkSnapshotIsUsable() error {
+	if b := s.r.blocked.Load(); b != nil && (b.spoiled || b.seq == 0) {
+		return s.r.checkNotBlocked()
+	}
+	if s.known.versions == nil {
+		return nil
+	}
+	return s.r.checkReadableBy(*s.known.versions)
 }

@@ -5,6 +5,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/conns"
 	"github.com/metasrv/metasrv/client/datanode/internal/callstream"
@@ -24,6 +26,8 @@ type service struct {
 	peers   *conns.Pool
 	streams *callstream.Client
 	pacer   *pacer.Pacer
+	// fetchSlots has maxFetches, and versionSlots has maxVersionEntries.
+	fetchSlots, versionSlots *semaphore.Weighted
 	// opened is true once node is set.
 	opened atomic.Bool
 }

@@ -37,14 +37,16 @@ func runShared(ctx context.Context, cfg Config, store shared.Store, newMachine f
 	if err := cfg.prepareConnections(); err != nil {
 		return err
 	}
+	cfg.findBuild()
 	s := &sharedService{}
 	if cfg.Pinger == nil {
 		cfg.Pinger = s
 	}
 	engine := &objectEngine{
 		process: &s.process, store: store, newMachine: newMachine, minLogBytes: cfg.SnapshotBytes,
-		snapshotMemory: semaphore.NewWeighted(snapshotBudget),
+		snapshotMemory: semaphore.NewWeighted(snapshotBudget), stopBegan: ctx,
 	}
+	cfg.ReportProgram = engine.reportProgram
 	node, err := shared.NewNode(ctx, shared.Config{Config: cfg.Config, Store: store}, engine)
 	if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
 		return nil // the datanode was stopped while it waited for its id or its store
@@ -61,7 +63,14 @@ func runShared(ctx context.Context, cfg Config, store shared.Store, newMachine f
 	cfg.ID = node.Self().Node
 	s.process, s.node, s.peers = newProcess(cfg, fail), node, newPool(node.Client(), node.Self().Cluster, cfg.DialOptions)
 	register := func(server *grpc.Server) { datanodepb.RegisterDatanodeServer(server, s) }
+	saving, release := watchStop(ctx, cfg, node.Regions)
+	defer release()
+	engine.saving, engine.poolVersion = saving, node.DataVersion
 	err = s.serve(cfg, register, func(*sync.WaitGroup) error { return node.Run(running) })
+	if err != nil || s.failed.Load() {
+		release()
+	}
+	engine.closing.Wait()
 	if err == nil && ctx.Err() == nil {
 		err = context.Cause(running)
 	}

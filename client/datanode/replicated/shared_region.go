@@ -32,12 +32,25 @@ type sharedRegion struct {
 	engine *objectEngine
 	info   shared.RegionInfo
 	log    *objectlog.Log
-	queue  writeQueue
+	// opening ends when the node gives the region up. storing is the result of storeContext.
+	opening, storing context.Context
+	release          context.CancelFunc
+	queue            writeQueue
 	// queued wakes commitWrites, and due wakes takeCheckpoints.
 	queued, due chan struct{}
 	// turn is held from an append until it is applied, and during a snapshot.
 	turn chan struct{}
 	work sync.WaitGroup
+	// checkpointSeq is the last entry of the last checkpoint. It belongs to takeCheckpoints.
+	checkpointSeq uint64
+
+	// The turn guards the fields up to mu. unreplayed is the last batch that an opening has read.
+	unreplayed *datanodepb.AppendRequest
+	// unrecorded has the outcomes that the next batch records, or nil. If unconfirmed is true, no
+	// client may learn them before, and held has their writes.
+	unrecorded  *datanodepb.Outcomes
+	unconfirmed bool
+	held        []*queuedWrite
 
 	// mu guards the state. Changes also need the turn.
 	mu       sync.RWMutex
@@ -102,76 +115,114 @@ func (r *sharedRegion) write(ctx context.Context, request *datanodepb.WriteReque
 
 // commitWrites appends the waiting writes in groups, until ctx is done.
 func (r *sharedRegion) commitWrites(ctx context.Context) {
-	idle := time.NewTicker(idleExpiry)
+	idle, record := time.NewTicker(idleExpiry), time.NewTimer(recordDelay)
 	defer idle.Stop()
+	defer record.Stop()
 	for {
+		var task func() error
 		select {
 		case <-ctx.Done():
 			return
 		case <-r.queued:
-			_ = r.withTurn(ctx, func() error { return r.commitGroup(ctx) }) // the writes get the error
+			task = r.commitGroup
 			idle.Reset(idleExpiry)
+		case <-record.C:
+			task = r.recordIdleOutcomes
 		case <-idle.C:
-			_ = r.withTurn(ctx, func() error { return r.expireWriteIDs(ctx) }) // it is repeated
+			task = r.commitEmptyEntry
 		}
+		_ = r.withTurn(ctx, func() error { // the writes get the error, and the other tasks are repeated
+			err := task()
+			if r.unrecorded != nil && !r.engine.build.versions.IsDeclared() {
+				record.Reset(recordDelay)
+			}
+			return err
+		})
 	}
 }
 
-func (r *sharedRegion) commitGroup(ctx context.Context) error {
+func (r *sharedRegion) recordIdleOutcomes() error {
+	if err := r.info.CheckLease(); err != nil {
+		return err
+	}
+	return r.recordOutcomes(r.storing)
+}
+
+// commitGroup commits the waiting writes. If one is refused, they are held until the next batch has
+// recorded that.
+func (r *sharedRegion) commitGroup() error {
 	group, now := r.queue.take(func(*queuedWrite) bool { return true }), time.Now()
 	if len(group) > 0 {
 		signal(r.queued) // a group has a limit, so writes may be left
 	}
-	if group = refuseLate(group, now); len(group) == 0 {
+	version := r.dataVersionToLog()
+	group, early := splitByVersion(refuseLate(group, now), version)
+	for _, w := range early {
+		w.done <- w.versionError(r.info.Region, version)
+	}
+	if len(group) == 0 && len(r.held) == 0 {
 		return nil
 	}
 	entries := make([]*datanodepb.Entry, len(group))
 	for i, w := range group {
-		entries[i] = &datanodepb.Entry{Epoch: r.info.Epoch, Key: w.GetKey(), Value: w.GetValue(), WriteId: w.GetWriteId(), TimeMs: now.UnixMilli()}
+		entries[i] = &datanodepb.Entry{Key: w.GetKey(), Value: w.GetValue(), WriteId: w.GetWriteId(), TimeMs: now.UnixMilli()}
 	}
-	err := r.commit(ctx, entries)
-	for _, w := range group {
+	err, ended := r.commit(entries), r.held
+	if r.held = nil; err == nil && r.unconfirmed {
+		r.held = group
+	} else {
+		ended = append(ended, group...)
+	}
+	for _, w := range ended {
 		w.done <- err
 	}
 	return err
 }
 
-// expireWriteIDs advances the clock of the log, which otherwise only writes do.
-func (r *sharedRegion) expireWriteIDs(ctx context.Context) error {
-	if r.progress.ids.Bytes() <= maxIdleIDBytes {
+// commitEmptyEntry advances the clock and the data version of the log, which otherwise only writes
+// do.
+func (r *sharedRegion) commitEmptyEntry() error {
+	if r.progress.ids.Bytes() <= maxIdleIDBytes && !r.needsVersionEntry() {
 		return nil
 	}
-	return r.commit(ctx, []*datanodepb.Entry{{Epoch: r.info.Epoch, Schema: r.progress.schema, TimeMs: time.Now().UnixMilli()}})
+	return r.commit([]*datanodepb.Entry{r.emptyEntry()})
 }
 
-// commit stores entries as one object, and applies them. The caller has the turn.
-func (r *sharedRegion) commit(ctx context.Context, entries []*datanodepb.Entry) error {
+// commit is store under a lease.
+func (r *sharedRegion) commit(entries []*datanodepb.Entry) error {
 	// The log is safe without a lease, but the next owner would have to race for its fence.
 	if err := r.info.CheckLease(); err != nil {
 		return err
 	}
-	batch, err := proto.Marshal(&datanodepb.AppendRequest{Entries: entries})
+	return r.store(r.storing, entries)
+}
+
+// store stores entries and the outcomes of the previous batch as one object, and applies the
+// entries. The caller has the turn.
+func (r *sharedRegion) store(ctx context.Context, entries []*datanodepb.Entry) error {
+	build, version := &r.engine.build, r.dataVersionToLog()
+	if err := build.checkCanLog(r.info.Region, version); err != nil {
+		return err
+	}
+	for _, e := range entries {
+		e.Epoch = r.info.Epoch
+		build.stamp(e, version)
+	}
+	batch := &datanodepb.AppendRequest{Entries: entries, Outcomes: r.unrecorded, Build: build.name}
+	data, err := proto.Marshal(batch)
 	if err != nil {
 		return err
 	}
 	began := time.Now()
-	if err := r.log.Append(ctx, batch); err != nil {
+	if err := r.log.Append(ctx, data); err != nil {
 		return r.resign(err)
 	}
-	r.engine.metrics.observeSync(len(batch), time.Since(began))
-	if err := r.apply(entries); err != nil {
+	r.engine.metrics.observeSync(len(data), time.Since(began))
+	if err := r.apply(batch, nil); err != nil {
 		return r.resign(err)
 	}
 	r.signalIfDue()
 	return nil
-}
-
-func (r *sharedRegion) apply(entries []*datanodepb.Entry) error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.engine.metrics.appliedEntries.Add(float64(len(entries)))
-	r.failure = r.progress.apply(entries, r.machine.apply)
-	return r.failure
 }
 
 // read runs a method of the machine that doesn't change it.
@@ -233,12 +284,23 @@ func (r *sharedRegion) checkpoint(ctx context.Context) error {
 	}
 	defer r.engine.snapshotMemory.Release(weight)
 	var snapshot *objectlog.Snapshot
+	var seq uint64
 	err := r.withTurn(ctx, func() (err error) {
-		snapshot, err = r.log.Snapshot(func(w io.Writer) error { return encodeSnapshot(w, r.progress.freeze().header(), r.machine.writeTo) })
+		// The state must be the same for every owner, because a late checkpoint still counts.
+		if err := r.recordOutcomes(r.storing); err != nil {
+			return err
+		}
+		header := r.machine.describe(r.progress.freeze().header())
+		snapshot, err = r.log.Snapshot(func(w io.Writer) error { return encodeSnapshot(w, header, r.machine.writeTo) })
+		seq = header.GetSequence()
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	return r.log.Checkpoint(ctx, snapshot)
+	if err := r.log.Checkpoint(ctx, snapshot); err != nil {
+		return err
+	}
+	r.checkpointSeq = seq
+	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"hash"
@@ -96,6 +97,19 @@ func readSnapshot(path string, use snapshotUser) error {
 	return errors.Join(decodeSnapshot(file, use), file.Close())
 }
 
+// contextWriter fails once its context is done.
+type contextWriter struct {
+	ctx context.Context
+	io.Writer
+}
+
+func (w contextWriter) Write(p []byte) (int, error) {
+	if err := context.Cause(w.ctx); err != nil {
+		return 0, err
+	}
+	return w.Writer.Write(p)
+}
+
 // withTempSnapshot fills and syncs a temporary file, and calls use, which may rename it.
 func (r *replica) withTempSnapshot(fill func(io.Writer) error, use func(path string) error) error {
 	file, err := os.CreateTemp(r.info.Dir, tempSnapshotPattern)
@@ -103,7 +117,7 @@ func (r *replica) withTempSnapshot(fill func(io.Writer) error, use func(path str
 		return err
 	}
 	defer func() { _ = os.Remove(file.Name()) }() // the next start removes leftovers
-	w := bufio.NewWriter(file)
+	w := bufio.NewWriter(contextWriter{r.ctx, file})
 	if err := cmp.Or(fill(w), w.Flush(), file.Sync(), file.Close()); err != nil {
 		return err
 	}

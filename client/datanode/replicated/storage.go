@@ -18,12 +18,13 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/internal/outcomes"
 	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
 	"github.com/metasrv/metasrv/internal/sleep"
 )
 
 const (
-	logDir, engineDir = "log", "engine"
+	logDir, engineDir, journalFile = "log", "engine", "outcomes"
 	// A segment has maxSegmentBytes, and the log of an engine defaultLogBytes. On a small disk,
 	// they have these fractions of it.
 	maxSegmentBytes, segmentsPerDisk = 16 << 20, 128
@@ -32,14 +33,18 @@ const (
 	maintenanceInterval = time.Second
 )
 
-// storage has what the replicas of a node share: the log, and the engine if there is one.
+// storage has what the replicas of a node share: the log, its outcomes, and the engine if
+// there is one.
 type storage struct {
-	folder *datanode.Folder
-	logs   *sharedlog.Store
-	engine *sharedEngine
-	logger *slog.Logger
+	folder  *datanode.Folder
+	logs    *sharedlog.Store
+	journal *outcomes.Journal
+	engine  *sharedEngine
+	logger  *slog.Logger
 	// logBytes is the size at which the log of an engine is shortened.
 	logBytes int64
+	// dataVersion is the highest one that a replica has stored.
+	dataVersion atomic.Uint64
 	// preparedBytes is the size of the snapshots in the logs of targets, up to preparedLimit.
 	preparedBytes atomic.Int64
 	preparedLimit int64
@@ -69,16 +74,44 @@ func (s *service) openStorage(folder *datanode.Folder, logBytes int64) (*storage
 	s.metrics.damagedFiles.Add(float64(logs.Findings()))
 	st := &storage{folder: folder, logs: logs, logger: s.logger, logBytes: logBytes, replicas: map[sharedlog.ID]*replica{}}
 	st.preparedLimit = min(maxPreparedLimit, disk/preparedLimitsPerDisk)
-	if s.openEngine != nil {
-		if st.engine, err = openSharedEngine(filepath.Join(folder.Path(), engineDir), s.openEngine, s.fail); err != nil {
-			return nil, errors.Join(err, logs.Close())
+	st.journal, err = outcomes.Open(outcomes.Config{
+		Path: filepath.Join(folder.Path(), journalFile), MinRewriteBytes: min(maxSegmentBytes, disk/segmentsPerDisk) / 2, Exists: logs.Has, Logger: s.logger,
+	})
+	if err == nil && s.openEngine != nil {
+		st.engine, err = openSharedEngine(filepath.Join(folder.Path(), engineDir), s.openEngine, s.fail)
+	}
+	if err != nil {
+		return nil, errors.Join(err, logs.Close())
+	}
+	st.journal.AddBuild(s.build.name)
+	_ = st.maintainJournal() // it is repeated, and a full disk must not end the start
+	return st, nil
+}
+
+func (s *storage) maintainJournal() error {
+	if err := s.folder.CheckFiles(0); err != nil { // an unmounted disk gets no new file
+		return err
+	}
+	return s.journal.Maintain()
+}
+
+// noteDataVersion must precede the storing of an entry or a snapshot with the given version.
+func (s *storage) noteDataVersion(version uint32) error {
+	if uint64(version) <= s.dataVersion.Load() {
+		return nil
+	}
+	if version > 1 {
+		if err := s.folder.RequireDataVersions(); err != nil {
+			return err
 		}
 	}
-	return st, nil
+	raise(&s.dataVersion, uint64(version))
+	return nil
 }
 
 // Close closes the shared files, after all replicas.
 func (s *storage) Close() error {
+	s.journal.Close()
 	if s.engine == nil {
 		return s.logs.Close()
 	}
@@ -134,7 +167,9 @@ func (s *storage) maintain(ctx context.Context, work *sync.WaitGroup) {
 		}
 		return nil
 	}
-	jobs := map[string]func() error{"upkeep": upkeep, "compact the log": s.compactLog, "delete dropped replicas": s.dropOrphans}
+	jobs := map[string]func() error{
+		"upkeep": upkeep, "compact the log": s.compactLog, "delete dropped replicas": s.dropOrphans, "record outcomes": s.maintainJournal,
+	}
 	if s.engine != nil {
 		jobs["sync the engine"] = s.shortenEngineLog
 		jobs["watch the free space"] = s.watchSpace

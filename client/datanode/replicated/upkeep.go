@@ -23,7 +23,8 @@ type upkeep struct {
 	// seen has been the end of the log for idleRounds.
 	seen       datanode.Position
 	idleRounds int
-	running    atomic.Bool
+	// running is true during an idleTask, and fetching during fetchSnapshot.
+	running, fetching atomic.Bool
 	// settled is the last entry that all replicas were told to apply.
 	settled atomic.Uint64
 	// applyRounds counts from 1 while an engine applies a batch, and is 0 otherwise.
@@ -34,23 +35,48 @@ type upkeep struct {
 // runUpkeep runs one round. What may wait runs in work.
 func (r *replica) runUpkeep(work *sync.WaitGroup) {
 	r.watchApply()
-	u, end := &r.upkeep, r.LogEnd()
-	if u.idleRounds++; u.seen != end {
-		u.seen, u.idleRounds = end, 0
-		return
+	r.history.Trim(r.log.Start().Seq)
+	u := &r.upkeep
+	if r.wantsSnapshot() {
+		startOnce(work, &u.fetching, r.fetchSnapshot)
 	}
-	expires := u.idleRounds%expiryRounds == 0 && r.current.Load().ids.Bytes() > maxIdleIDBytes
-	if !expires && u.settled.Load() == end.Seq || u.running.Swap(true) {
+	if task := r.idleTask(); task != nil {
+		startOnce(work, &u.running, task)
+	}
+}
+
+// startOnce runs task in work, unless running shows that an earlier one has not ended.
+func startOnce(work *sync.WaitGroup, running *atomic.Bool, task func()) {
+	if running.Swap(true) {
 		return
 	}
 	work.Go(func() {
-		defer u.running.Store(false)
-		if expires {
-			r.expireWriteIDs()
-		} else if r.settle(end) {
-			u.settled.Store(end.Seq)
-		}
+		defer running.Store(false)
+		task()
 	})
+}
+
+// idleTask returns what a replica without new entries should do in this round, or nil.
+func (r *replica) idleTask() func() {
+	u, end := &r.upkeep, r.LogEnd()
+	if u.idleRounds++; u.seen != end {
+		u.seen, u.idleRounds = end, 0
+		return nil
+	}
+	switch {
+	case u.idleRounds%expiryRounds == 0 && r.current.Load().ids.Bytes() > maxIdleIDBytes:
+		// The entry advances the clock of the log, which otherwise only writes do.
+		return func() { _ = r.appendEmptyEntry(r.s.stopped) } // it is repeated
+	case u.settled.Load() != end.Seq || r.applied().Seq < end.Seq:
+		return func() {
+			if r.settle(end) {
+				u.settled.Store(end.Seq)
+			}
+		}
+	case r.needsVersionEntry():
+		return r.logDataVersion
+	}
+	return nil
 }
 
 func (r *replica) watchApply() {
@@ -73,16 +99,8 @@ func (r *replica) checkNotHanging() error {
 	return nil
 }
 
-// expireWriteIDs lets a leader advance the clock of the log, which otherwise only writes do.
-func (r *replica) expireWriteIDs() {
-	if state := r.s.node.State(r.info.Region); state.Leads() {
-		route := &datanode.Route{RegionId: uint64(state.Region), ReplicaId: uint64(r.info.ID), LeaderEpoch: state.Epoch}
-		_, _ = r.appendSchemaEntry(r.s.stopped, route, forExpiry) // it is repeated
-	}
-}
-
 // settle applies what is committed, and reports whether that includes end. A leader also tells its
-// followers, which otherwise learn of a commit only with the next write.
+// followers, which otherwise learn of a commit and its outcomes only with the next write.
 func (r *replica) settle(end datanode.Position) bool {
 	unapplied := r.applied() != end
 	committed, err := r.s.node.ProbeFollowers(r.ctx, r.info.Region)
@@ -91,7 +109,7 @@ func (r *replica) settle(end datanode.Position) bool {
 		return false
 	}
 	if leads && unapplied {
-		_, _ = r.s.node.ProbeFollowers(r.ctx, r.info.Region) // it only compares the outcomes
+		_, _ = r.s.node.ProbeFollowers(r.ctx, r.info.Region) // it only sends the outcomes
 	}
 	return r.applied().Seq >= end.Seq
 }

@@ -6,7 +6,6 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -32,9 +31,7 @@ type leaderState struct {
 	queue writeQueue
 	// schemaEntry is the last entry that appendSchemaEntry has appended.
 	schemaEntry *datanodepb.Entry
-	// confirmedRefusal is the last refusal that the followers were asked about.
-	confirmedRefusal atomic.Uint64
-	comparisons      comparisons
+	followers   followers
 }
 
 // queuedWrite is a request that waits for the log.
@@ -80,7 +77,11 @@ func checkSize(bytes int) error {
 	return nil
 }
 
+// checkWrite moves the id of a versioned write to its usual field, and checks the request.
 func checkWrite(request *datanodepb.WriteRequest) error {
+	if versioned := request.GetVersioned(); versioned != nil {
+		request.WriteId = versioned.GetWriteId()
+	}
 	if n := len(request.GetWriteId()); n == 0 || n > maxWriteIDBytes {
 		return metasrv.InvalidArgument("write_id", "has %d bytes, 1 to %d are allowed", n, maxWriteIDBytes)
 	}
@@ -103,7 +104,7 @@ func (s *service) write(ctx context.Context, request *datanodepb.WriteRequest) (
 		err = r.awaitApplied(ctx, &queuedWrite{request, make(chan error, 1)})
 	}
 	if err == nil {
-		err = r.confirmRefusals(ctx)
+		err = r.confirmOutcomes(ctx)
 	}
 	if err != nil {
 		return nil, err
@@ -142,25 +143,30 @@ func (r *replica) writeGroup(route *datanode.Route) {
 		defer round.Leave()
 		r.s.metrics.pacedGroups.Inc()
 	}
-	var group []*queuedWrite
+	var group, early []*queuedWrite
 	admitted := false
-	_, err := r.appendAsLeader(r.s.aborted, route, func(epoch uint64) error {
+	_, err := r.appendAsLeader(r.s.aborted, route, func(log logWriter) error {
 		now := time.Now()
-		admitted, group = true, refuseLate(r.queue.take(sameRoute), now)
+		admitted = true
+		group, early = splitByVersion(refuseLate(r.queue.take(sameRoute), now), log.version)
 		entries := make([]*datanodepb.Entry, len(group))
 		for i, w := range group {
 			entries[i] = &datanodepb.Entry{
-				Epoch: epoch, Key: w.GetKey(), Value: w.GetValue(), WriteId: w.GetWriteId(), TimeMs: now.UnixMilli(), SchemaVersion: route.GetSchemaVersion(),
+				Key: w.GetKey(), Value: w.GetValue(), WriteId: w.GetWriteId(), TimeMs: now.UnixMilli(), SchemaVersion: route.GetSchemaVersion(),
+				OutcomeIsConfirmed: r.followers.haveOtherBuild.Load(),
 			}
 			r.info.Units.Wrote(sharedlog.EntrySize(entries[i]))
 		}
-		return r.log.Append(r.LogEnd(), entries)
+		return log.append(entries...)
 	})
 	if !admitted {
 		group = r.queue.take(sameRoute)
 	}
 	for _, w := range group {
 		w.done <- err
+	}
+	for _, w := range early {
+		w.done <- cmp.Or(err, w.versionError(r.info.Region, r.dataVersionToLog()))
 	}
 }
 
@@ -178,13 +184,35 @@ func refuseLate(group []*queuedWrite, now time.Time) []*queuedWrite {
 	})
 }
 
+// logWriter appends the entries of a region leader.
+type logWriter struct {
+	r       *replica
+	epoch   uint64
+	version uint32
+}
+
+func (w logWriter) append(entries ...*datanodepb.Entry) error {
+	for _, e := range entries {
+		e.Epoch = w.epoch
+		w.r.s.build.stamp(e, w.version)
+	}
+	return w.r.log.Append(w.r.LogEnd(), entries)
+}
+
 // appendAsLeader calls store in a write of the Node, and then applies the log up to end.
-func (r *replica) appendAsLeader(ctx context.Context, route *datanode.Route, store func(epoch uint64) error) (end datanode.Position, err error) {
+func (r *replica) appendAsLeader(ctx context.Context, route *datanode.Route, store func(logWriter) error) (end datanode.Position, err error) {
+	version := r.dataVersionToLog()
+	if err := cmp.Or(r.checkNotBlocked(), r.s.build.checkCanLog(r.info.Region, version)); err != nil {
+		return end, err
+	}
 	err = r.s.node.Write(datanode.Unthrottled(ctx), route, func(current *replica, epoch uint64) (int, error) {
 		if current != r {
 			return 0, errClosed
 		}
-		err := store(epoch)
+		err := r.s.storage.noteDataVersion(version)
+		if err == nil {
+			err = store(logWriter{r, epoch, version})
+		}
 		end = r.LogEnd()
 		return 0, err
 	})
@@ -197,6 +225,9 @@ func (r *replica) appendAsLeader(ctx context.Context, route *datanode.Route, sto
 func (r *replica) resultOf(writeID []byte) ([]byte, error) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
+	if err := r.checkNotBlocked(); err != nil {
+		return nil, err
+	}
 	return r.progress.resultOf(writeID, r.info.Region)
 }
 

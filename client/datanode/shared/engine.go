@@ -17,7 +17,7 @@ import (
 type Engine[R any] interface {
 	// Open takes a region over. When it returns, no owner of a lower epoch may be able to change
 	// the region. It must fail if it meets a higher epoch. After an error, metasrv chooses another
-	// owner or epoch.
+	// owner or epoch. After a datanode.BlockedError, it chooses one with the needed program.
 	//
 	// Open is called under a lease, at most once in an epoch, and after the Close of this node's
 	// previous opening. It has no time limit. ctx lasts until the node gives the region up, so it

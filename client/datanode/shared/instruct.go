@@ -76,7 +76,7 @@ func (n *Node[R]) own(table *metasrvpb.Table, config *metasrvpb.RegionConfig) er
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.stopped {
-		return metasrv.ErrNotReady.With("%v", errStopping)
+		return metasrv.ErrNotReady.With("the datanode is stopping")
 	}
 	var previousClosed <-chan struct{}
 	if old := n.regions[info.Region]; old != nil {

@@ -147,7 +147,7 @@ func (n *Node[R]) Run(ctx context.Context) error {
 		select {
 		case <-running.Done():
 		case <-ctx.Done():
-			handover.Run(running, n.heartbeats, handover.Timeout(n.cfg.StopTimeout, n.cfg.Probe != nil, n.cfg.Keeper.Stats().Led), n.cfg.Logger)
+			handover.Run(running, n.heartbeats, handover.Timeout(n.cfg.StopTimeout, n.cfg.Probe != nil, n.Regions()), n.cfg.Logger)
 			stop()
 		}
 	})
@@ -184,6 +184,12 @@ func (n *Node[R]) Self() client.Addressee {
 
 // Client returns the node's client of metasrv.
 func (n *Node[R]) Client() *client.Client { return n.client }
+
+// DataVersion returns the data version with which the node may log writes.
+func (n *Node[R]) DataVersion() uint32 { return n.heartbeats.DataVersion() }
+
+// Regions returns the number of regions that the node owns.
+func (n *Node[R]) Regions() int { return n.cfg.Keeper.Stats().Led }
 
 // StoreID returns the id of the node's store, for CreateRequest.shared_store_id.
 func (n *Node[R]) StoreID() uint64 { return n.storeID }

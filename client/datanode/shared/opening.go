@@ -23,12 +23,16 @@ const (
 	pollInterval = 50 * time.Millisecond
 )
 
+// ErrHandover is in the context.Cause of Engine.Open's context if the region moves to another
+// datanode in order, or if the datanode stops.
+var ErrHandover = errors.New("the region is handed over")
+
 // These are the reasons for the end of an opening that are no failure.
 var (
-	errDemoted  = errors.New("the region moves to another datanode")
+	errDemoted  = fmt.Errorf("%w: it moves to another datanode", ErrHandover)
 	errDropped  = errors.New("the region has left this datanode")
 	errReplaced = errors.New("the region has a higher epoch")
-	errStopping = errors.New("the datanode is stopping")
+	errStopping = fmt.Errorf("%w: the datanode is stopping", ErrHandover)
 )
 
 // opening is this node's ownership of a region in one epoch. It waits for a lease, opens the

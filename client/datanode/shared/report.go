@@ -9,6 +9,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/datanode"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -25,7 +26,14 @@ func (n *Node[R]) openings() []*opening[R] {
 func (n *Node[R]) collect(ctx context.Context) (client.HeartbeatReport, error) {
 	report := client.HeartbeatReport{Health: n.health.report(n.cfg.Pinger != nil)}
 	tables := map[metasrv.TableID]bool{}
+	report.Program = &metasrvpb.ProgramReport{}
+	if n.cfg.ReportProgram != nil {
+		report.Program = cmp.Or(n.cfg.ReportProgram(), report.Program)
+	}
 	for _, o := range n.openings() {
+		if blocked, ok := errors.AsType[*datanode.BlockedError](context.Cause(o.ctx)); ok {
+			blocked.AddTo(report.Program, o.info.Region, o.replica)
+		}
 		if stat := o.stat(); stat != nil {
 			tables[o.info.Region.Table()], report.RegionStats = true, append(report.RegionStats, stat)
 		}

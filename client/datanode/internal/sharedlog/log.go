@@ -86,6 +86,13 @@ func (l *Log) Has(p datanode.Position) bool {
 	return ok && found == p
 }
 
+// Position returns the position of entry seq, if that is an entry or the start of the log.
+func (l *Log) Position(seq uint64) (datanode.Position, bool) {
+	l.s.mu.Lock()
+	defer l.s.mu.Unlock()
+	return l.position(seq)
+}
+
 // find returns the index of the first chunk that reaches seq. s.mu is held.
 func (l *Log) find(seq uint64) int {
 	if n := len(l.chunks); n >= 2 && l.chunks[n-2].last.Seq < seq && seq <= l.chunks[n-1].last.Seq {

@@ -79,6 +79,13 @@ func (s *Store) Get(id ID) *Log {
 	return s.logs[id]
 }
 
+// Has reports whether the Store has the log id.
+func (s *Store) Has(id ID) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.logs[id] != nil
+}
+
 // Remove discards the log id. It may be unclaimed again after a restart.
 func (s *Store) Remove(id ID) {
 	s.mu.Lock()

@@ -175,9 +175,11 @@ type AppendRequest struct {
 	CommittedSequence uint64 `protobuf:"varint,5,opt,name=committed_sequence,json=committedSequence,proto3" json:"committed_sequence,omitempty"`
 	// The leader's log ends with entries.
 	Complete bool `protobuf:"varint,6,opt,name=complete,proto3" json:"complete,omitempty"`
-	// The leader's outcomes that have not been compared with this follower yet.
+	// The leader's outcomes that the follower has not recorded yet. In a shared store: the outcomes of
+	// the entries of the previous batch.
 	Outcomes *Outcomes `protobuf:"bytes,7,opt,name=outcomes,proto3" json:"outcomes,omitempty"`
-	// The follower is not in sync, so it gives way in any difference of outcomes.
+	// The follower is not in sync, so it gives way in any difference of outcomes. For followers of
+	// release 0.4.0, which decide outcomes by themselves.
 	LeaderPrevails bool `protobuf:"varint,8,opt,name=leader_prevails,json=leaderPrevails,proto3" json:"leader_prevails,omitempty"`
 	// The name of the leader's build. Empty from releases up to 0.4.0.
 	Build string `protobuf:"bytes,9,opt,name=build,proto3" json:"build,omitempty"`
@@ -297,14 +299,12 @@ type AppendResponse struct {
 	NeedsSnapshot bool `protobuf:"varint,3,opt,name=needs_snapshot,json=needsSnapshot,proto3" json:"needs_snapshot,omitempty"`
 	// The follower's outcomes, from the same entry on as those of the request.
 	Outcomes *Outcomes `protobuf:"bytes,4,opt,name=outcomes,proto3" json:"outcomes,omitempty"`
-	// Without ack: the outcomes differ, and the follower waits to be rebuilt.
+	// Without ack: the outcomes differ, and a follower of release 0.4.0 waits to be rebuilt.
 	Diverged bool `protobuf:"varint,5,opt,name=diverged,proto3" json:"diverged,omitempty"`
 	// The name of the follower's build. Empty from releases up to 0.4.0.
 	Build string `protobuf:"bytes,6,opt,name=build,proto3" json:"build,omitempty"`
-	// With ack: the follower is blocked, and asks for a snapshot that has at least this entry.
-	SnapshotWantedThrough uint64 `protobuf:"varint,7,opt,name=snapshot_wanted_through,json=snapshotWantedThrough,proto3" json:"snapshot_wanted_through,omitempty"`
-	// The data versions that the follower supports.
-	DataVersions  *v1.DataVersionRange `protobuf:"bytes,8,opt,name=data_versions,json=dataVersions,proto3" json:"data_versions,omitempty"`
+	// The data versions that the follower's program declares.
+	DataVersions  *v1.DataVersionRange `protobuf:"bytes,7,opt,name=data_versions,json=dataVersions,proto3" json:"data_versions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -379,13 +379,6 @@ func (x *AppendResponse) GetBuild() string {
 		return x.Build
 	}
 	return ""
-}
-
-func (x *AppendResponse) GetSnapshotWantedThrough() uint64 {
-	if x != nil {
-		return x.SnapshotWantedThrough
-	}
-	return 0
 }
 
 func (x *AppendResponse) GetDataVersions() *v1.DataVersionRange {
@@ -525,13 +518,14 @@ type OutcomeRecord struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	RegionId  uint64                 `protobuf:"varint,1,opt,name=region_id,json=regionId,proto3" json:"region_id,omitempty"`
 	ReplicaId uint64                 `protobuf:"varint,2,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
-	// Replaces all that earlier records say about the entries after after_sequence. If those records
-	// don't reach that entry, it replaces them all.
+	// Replaces all that earlier records say about the entries after after_sequence.
 	Outcomes *Outcomes `protobuf:"bytes,3,opt,name=outcomes,proto3" json:"outcomes,omitempty"`
 	// The epoch of the entry last_sequence.
 	LastEpoch uint64 `protobuf:"varint,4,opt,name=last_epoch,json=lastEpoch,proto3" json:"last_epoch,omitempty"`
 	// If set, the record only has the name of a build.
-	Build         string `protobuf:"bytes,5,opt,name=build,proto3" json:"build,omitempty"`
+	Build string `protobuf:"bytes,5,opt,name=build,proto3" json:"build,omitempty"`
+	// The earlier records of the replica don't count.
+	ReplacesAll   bool `protobuf:"varint,6,opt,name=replaces_all,json=replacesAll,proto3" json:"replaces_all,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -599,6 +593,13 @@ func (x *OutcomeRecord) GetBuild() string {
 		return x.Build
 	}
 	return ""
+}
+
+func (x *OutcomeRecord) GetReplacesAll() bool {
+	if x != nil {
+		return x.ReplacesAll
+	}
+	return false
 }
 
 // InstallRequest is a part of a snapshot file. The first request has only the route.
@@ -690,6 +691,114 @@ func (*InstallResponse) Descriptor() ([]byte, []int) {
 	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{7}
 }
 
+type FetchRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The region leader's replica.
+	Route *Route `protobuf:"bytes,1,opt,name=route,proto3" json:"route,omitempty"`
+	// The snapshot must have this entry.
+	Sequence uint64 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	// The data versions that the follower's program declares.
+	DataVersions  *v1.DataVersionRange `protobuf:"bytes,3,opt,name=data_versions,json=dataVersions,proto3" json:"data_versions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FetchRequest) Reset() {
+	*x = FetchRequest{}
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FetchRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FetchRequest) ProtoMessage() {}
+
+func (x *FetchRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FetchRequest.ProtoReflect.Descriptor instead.
+func (*FetchRequest) Descriptor() ([]byte, []int) {
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *FetchRequest) GetRoute() *Route {
+	if x != nil {
+		return x.Route
+	}
+	return nil
+}
+
+func (x *FetchRequest) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
+}
+
+func (x *FetchRequest) GetDataVersions() *v1.DataVersionRange {
+	if x != nil {
+		return x.DataVersions
+	}
+	return nil
+}
+
+// FetchResponse is a part of a snapshot file.
+type FetchResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FetchResponse) Reset() {
+	*x = FetchResponse{}
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FetchResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FetchResponse) ProtoMessage() {}
+
+func (x *FetchResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FetchResponse.ProtoReflect.Descriptor instead.
+func (*FetchResponse) Descriptor() ([]byte, []int) {
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *FetchResponse) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
 // SnapshotHeader begins a snapshot file, with its length as a varint. The data of the state machine
 // follows, and then the CRC-32C of both, in big-endian order.
 //
@@ -712,14 +821,16 @@ type SnapshotHeader struct {
 	// With filling: the last entry of each source. Empty while the state is incomplete.
 	Sources []*LogPosition `protobuf:"bytes,8,rep,name=sources,proto3" json:"sources,omitempty"`
 	// The data version of the state. 0: version 1.
-	DataVersion   uint32 `protobuf:"varint,9,opt,name=data_version,json=dataVersion,proto3" json:"data_version,omitempty"`
+	DataVersion uint32 `protobuf:"varint,9,opt,name=data_version,json=dataVersion,proto3" json:"data_version,omitempty"`
+	// The name of the build whose StateMachine has written the data. Empty from releases up to 0.4.0.
+	Build         string `protobuf:"bytes,10,opt,name=build,proto3" json:"build,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[8]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -731,7 +842,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[8]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -744,7 +855,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{8}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SnapshotHeader) GetEpoch() uint64 {
@@ -810,6 +921,13 @@ func (x *SnapshotHeader) GetDataVersion() uint32 {
 	return 0
 }
 
+func (x *SnapshotHeader) GetBuild() string {
+	if x != nil {
+		return x.Build
+	}
+	return ""
+}
+
 // AppliedWrite is the outcome of a write, which is kept for its retries.
 type AppliedWrite struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -823,7 +941,7 @@ type AppliedWrite struct {
 
 func (x *AppliedWrite) Reset() {
 	*x = AppliedWrite{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[9]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -835,7 +953,7 @@ func (x *AppliedWrite) String() string {
 func (*AppliedWrite) ProtoMessage() {}
 
 func (x *AppliedWrite) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[9]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -848,7 +966,7 @@ func (x *AppliedWrite) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppliedWrite.ProtoReflect.Descriptor instead.
 func (*AppliedWrite) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{9}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *AppliedWrite) GetWriteId() []byte {
@@ -894,7 +1012,7 @@ type ReplicaRecord struct {
 
 func (x *ReplicaRecord) Reset() {
 	*x = ReplicaRecord{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[10]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -906,7 +1024,7 @@ func (x *ReplicaRecord) String() string {
 func (*ReplicaRecord) ProtoMessage() {}
 
 func (x *ReplicaRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[10]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -919,7 +1037,7 @@ func (x *ReplicaRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaRecord.ProtoReflect.Descriptor instead.
 func (*ReplicaRecord) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{10}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReplicaRecord) GetTable() *v1.Table {
@@ -967,7 +1085,7 @@ type LogPosition struct {
 
 func (x *LogPosition) Reset() {
 	*x = LogPosition{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[11]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -979,7 +1097,7 @@ func (x *LogPosition) String() string {
 func (*LogPosition) ProtoMessage() {}
 
 func (x *LogPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[11]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -992,7 +1110,7 @@ func (x *LogPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogPosition.ProtoReflect.Descriptor instead.
 func (*LogPosition) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{11}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *LogPosition) GetEpoch() uint64 {
@@ -1018,7 +1136,7 @@ type Rows struct {
 
 func (x *Rows) Reset() {
 	*x = Rows{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[12]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1030,7 +1148,7 @@ func (x *Rows) String() string {
 func (*Rows) ProtoMessage() {}
 
 func (x *Rows) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[12]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1043,7 +1161,7 @@ func (x *Rows) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rows.ProtoReflect.Descriptor instead.
 func (*Rows) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{12}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Rows) GetRows() []*Row {
@@ -1063,7 +1181,7 @@ type Entries struct {
 
 func (x *Entries) Reset() {
 	*x = Entries{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[13]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1075,7 +1193,7 @@ func (x *Entries) String() string {
 func (*Entries) ProtoMessage() {}
 
 func (x *Entries) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[13]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1088,7 +1206,7 @@ func (x *Entries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entries.ProtoReflect.Descriptor instead.
 func (*Entries) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{13}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Entries) GetEntries() []*Entry {
@@ -1114,7 +1232,7 @@ type LogManifest struct {
 
 func (x *LogManifest) Reset() {
 	*x = LogManifest{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[14]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1126,7 +1244,7 @@ func (x *LogManifest) String() string {
 func (*LogManifest) ProtoMessage() {}
 
 func (x *LogManifest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[14]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1139,7 +1257,7 @@ func (x *LogManifest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogManifest.ProtoReflect.Descriptor instead.
 func (*LogManifest) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{14}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *LogManifest) GetLogs() []*LogManifest_Log {
@@ -1185,7 +1303,7 @@ type LogManifest_Log struct {
 
 func (x *LogManifest_Log) Reset() {
 	*x = LogManifest_Log{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[15]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1197,7 +1315,7 @@ func (x *LogManifest_Log) String() string {
 func (*LogManifest_Log) ProtoMessage() {}
 
 func (x *LogManifest_Log) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[15]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1210,7 +1328,7 @@ func (x *LogManifest_Log) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogManifest_Log.ProtoReflect.Descriptor instead.
 func (*LogManifest_Log) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{14, 0}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{16, 0}
 }
 
 func (x *LogManifest_Log) GetRegionId() uint64 {
@@ -1279,16 +1397,15 @@ const file_metasrv_datanode_v1_kit_proto_rawDesc = "" +
 	"\x0fleader_prevails\x18\b \x01(\bR\x0eleaderPrevails\x12\x14\n" +
 	"\x05build\x18\t \x01(\tR\x05build\x122\n" +
 	"\x15outcomes_are_doubtful\x18\n" +
-	" \x01(\bR\x13outcomesAreDoubtful\"\xf2\x02\n" +
+	" \x01(\bR\x13outcomesAreDoubtful\"\xba\x02\n" +
 	"\x0eAppendResponse\x12*\n" +
 	"\x03ack\x18\x01 \x01(\v2\x18.metasrv.datanode.v1.AckR\x03ack\x12%\n" +
 	"\x0eretry_sequence\x18\x02 \x01(\x04R\rretrySequence\x12%\n" +
 	"\x0eneeds_snapshot\x18\x03 \x01(\bR\rneedsSnapshot\x129\n" +
 	"\boutcomes\x18\x04 \x01(\v2\x1d.metasrv.datanode.v1.OutcomesR\boutcomes\x12\x1a\n" +
 	"\bdiverged\x18\x05 \x01(\bR\bdiverged\x12\x14\n" +
-	"\x05build\x18\x06 \x01(\tR\x05build\x126\n" +
-	"\x17snapshot_wanted_through\x18\a \x01(\x04R\x15snapshotWantedThrough\x12A\n" +
-	"\rdata_versions\x18\b \x01(\v2\x1c.metasrv.v1.DataVersionRangeR\fdataVersions\"\xbd\x01\n" +
+	"\x05build\x18\x06 \x01(\tR\x05build\x12A\n" +
+	"\rdata_versions\x18\a \x01(\v2\x1c.metasrv.v1.DataVersionRangeR\fdataVersions\"\xbd\x01\n" +
 	"\bOutcomes\x12%\n" +
 	"\x0eafter_sequence\x18\x01 \x01(\x04R\rafterSequence\x12#\n" +
 	"\rlast_sequence\x18\x02 \x01(\x04R\flastSequence\x12+\n" +
@@ -1296,7 +1413,7 @@ const file_metasrv_datanode_v1_kit_proto_rawDesc = "" +
 	"\brefusals\x18\x04 \x03(\v2\x1c.metasrv.datanode.v1.RefusalR\brefusals\"?\n" +
 	"\aRefusal\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x18\n" +
-	"\amessage\x18\x02 \x01(\fR\amessage\"\xbb\x01\n" +
+	"\amessage\x18\x02 \x01(\fR\amessage\"\xde\x01\n" +
 	"\rOutcomeRecord\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
@@ -1304,11 +1421,18 @@ const file_metasrv_datanode_v1_kit_proto_rawDesc = "" +
 	"\boutcomes\x18\x03 \x01(\v2\x1d.metasrv.datanode.v1.OutcomesR\boutcomes\x12\x1d\n" +
 	"\n" +
 	"last_epoch\x18\x04 \x01(\x04R\tlastEpoch\x12\x14\n" +
-	"\x05build\x18\x05 \x01(\tR\x05build\"V\n" +
+	"\x05build\x18\x05 \x01(\tR\x05build\x12!\n" +
+	"\freplaces_all\x18\x06 \x01(\bR\vreplacesAll\"V\n" +
 	"\x0eInstallRequest\x120\n" +
 	"\x05route\x18\x01 \x01(\v2\x1a.metasrv.datanode.v1.RouteR\x05route\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\"\x11\n" +
-	"\x0fInstallResponse\"\xfc\x02\n" +
+	"\x0fInstallResponse\"\x9f\x01\n" +
+	"\fFetchRequest\x120\n" +
+	"\x05route\x18\x01 \x01(\v2\x1a.metasrv.datanode.v1.RouteR\x05route\x12\x1a\n" +
+	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12A\n" +
+	"\rdata_versions\x18\x03 \x01(\v2\x1c.metasrv.v1.DataVersionRangeR\fdataVersions\"#\n" +
+	"\rFetchResponse\x12\x12\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"\x92\x03\n" +
 	"\x0eSnapshotHeader\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x129\n" +
@@ -1318,7 +1442,9 @@ const file_metasrv_datanode_v1_kit_proto_rawDesc = "" +
 	"\boutcomes\x18\x06 \x01(\v2\x1d.metasrv.datanode.v1.OutcomesR\boutcomes\x12\x18\n" +
 	"\afilling\x18\a \x01(\bR\afilling\x12:\n" +
 	"\asources\x18\b \x03(\v2 .metasrv.datanode.v1.LogPositionR\asources\x12!\n" +
-	"\fdata_version\x18\t \x01(\rR\vdataVersion\"\x85\x01\n" +
+	"\fdata_version\x18\t \x01(\rR\vdataVersion\x12\x14\n" +
+	"\x05build\x18\n" +
+	" \x01(\tR\x05build\"\x85\x01\n" +
 	"\fAppliedWrite\x12\x19\n" +
 	"\bwrite_id\x18\x01 \x01(\fR\awriteId\x12\x17\n" +
 	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\x12\x16\n" +
@@ -1351,11 +1477,12 @@ const file_metasrv_datanode_v1_kit_proto_rawDesc = "" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x122\n" +
 	"\x03end\x18\x03 \x01(\v2 .metasrv.datanode.v1.LogPositionR\x03end\x12\x16\n" +
 	"\x06serial\x18\x04 \x01(\x04R\x06serial\x12\x19\n" +
-	"\bend_lost\x18\x05 \x01(\bR\aendLost2\x84\x02\n" +
+	"\bend_lost\x18\x05 \x01(\bR\aendLost2\xd6\x02\n" +
 	"\vReplication\x12Q\n" +
 	"\x06Append\x12\".metasrv.datanode.v1.AppendRequest\x1a#.metasrv.datanode.v1.AppendResponse\x12V\n" +
 	"\aInstall\x12#.metasrv.datanode.v1.InstallRequest\x1a$.metasrv.datanode.v1.InstallResponse(\x01\x12J\n" +
-	"\fAppendStream\x12\x1a.metasrv.datanode.v1.Calls\x1a\x1a.metasrv.datanode.v1.Calls(\x010\x01BAZ?github.com/metasrv/metasrv/proto/metasrv/datanode/v1;datanodepbb\x06proto3"
+	"\fAppendStream\x12\x1a.metasrv.datanode.v1.Calls\x1a\x1a.metasrv.datanode.v1.Calls(\x010\x01\x12P\n" +
+	"\x05Fetch\x12!.metasrv.datanode.v1.FetchRequest\x1a\".metasrv.datanode.v1.FetchResponse0\x01BAZ?github.com/metasrv/metasrv/proto/metasrv/datanode/v1;datanodepbb\x06proto3"
 
 var (
 	file_metasrv_datanode_v1_kit_proto_rawDescOnce sync.Once
@@ -1369,7 +1496,7 @@ func file_metasrv_datanode_v1_kit_proto_rawDescGZIP() []byte {
 	return file_metasrv_datanode_v1_kit_proto_rawDescData
 }
 
-var file_metasrv_datanode_v1_kit_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_metasrv_datanode_v1_kit_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_metasrv_datanode_v1_kit_proto_goTypes = []any{
 	(*Entry)(nil),               // 0: metasrv.datanode.v1.Entry
 	(*AppendRequest)(nil),       // 1: metasrv.datanode.v1.AppendRequest
@@ -1379,57 +1506,63 @@ var file_metasrv_datanode_v1_kit_proto_goTypes = []any{
 	(*OutcomeRecord)(nil),       // 5: metasrv.datanode.v1.OutcomeRecord
 	(*InstallRequest)(nil),      // 6: metasrv.datanode.v1.InstallRequest
 	(*InstallResponse)(nil),     // 7: metasrv.datanode.v1.InstallResponse
-	(*SnapshotHeader)(nil),      // 8: metasrv.datanode.v1.SnapshotHeader
-	(*AppliedWrite)(nil),        // 9: metasrv.datanode.v1.AppliedWrite
-	(*ReplicaRecord)(nil),       // 10: metasrv.datanode.v1.ReplicaRecord
-	(*LogPosition)(nil),         // 11: metasrv.datanode.v1.LogPosition
-	(*Rows)(nil),                // 12: metasrv.datanode.v1.Rows
-	(*Entries)(nil),             // 13: metasrv.datanode.v1.Entries
-	(*LogManifest)(nil),         // 14: metasrv.datanode.v1.LogManifest
-	(*LogManifest_Log)(nil),     // 15: metasrv.datanode.v1.LogManifest.Log
-	(*v1.TableSchema)(nil),      // 16: metasrv.v1.TableSchema
-	(*Route)(nil),               // 17: metasrv.datanode.v1.Route
-	(*Ack)(nil),                 // 18: metasrv.datanode.v1.Ack
-	(*v1.DataVersionRange)(nil), // 19: metasrv.v1.DataVersionRange
-	(*v1.Table)(nil),            // 20: metasrv.v1.Table
-	(*v1.RegionConfig)(nil),     // 21: metasrv.v1.RegionConfig
-	(v1.ReplicaRole)(0),         // 22: metasrv.v1.ReplicaRole
-	(*Row)(nil),                 // 23: metasrv.datanode.v1.Row
-	(*Calls)(nil),               // 24: metasrv.datanode.v1.Calls
+	(*FetchRequest)(nil),        // 8: metasrv.datanode.v1.FetchRequest
+	(*FetchResponse)(nil),       // 9: metasrv.datanode.v1.FetchResponse
+	(*SnapshotHeader)(nil),      // 10: metasrv.datanode.v1.SnapshotHeader
+	(*AppliedWrite)(nil),        // 11: metasrv.datanode.v1.AppliedWrite
+	(*ReplicaRecord)(nil),       // 12: metasrv.datanode.v1.ReplicaRecord
+	(*LogPosition)(nil),         // 13: metasrv.datanode.v1.LogPosition
+	(*Rows)(nil),                // 14: metasrv.datanode.v1.Rows
+	(*Entries)(nil),             // 15: metasrv.datanode.v1.Entries
+	(*LogManifest)(nil),         // 16: metasrv.datanode.v1.LogManifest
+	(*LogManifest_Log)(nil),     // 17: metasrv.datanode.v1.LogManifest.Log
+	(*v1.TableSchema)(nil),      // 18: metasrv.v1.TableSchema
+	(*Route)(nil),               // 19: metasrv.datanode.v1.Route
+	(*Ack)(nil),                 // 20: metasrv.datanode.v1.Ack
+	(*v1.DataVersionRange)(nil), // 21: metasrv.v1.DataVersionRange
+	(*v1.Table)(nil),            // 22: metasrv.v1.Table
+	(*v1.RegionConfig)(nil),     // 23: metasrv.v1.RegionConfig
+	(v1.ReplicaRole)(0),         // 24: metasrv.v1.ReplicaRole
+	(*Row)(nil),                 // 25: metasrv.datanode.v1.Row
+	(*Calls)(nil),               // 26: metasrv.datanode.v1.Calls
 }
 var file_metasrv_datanode_v1_kit_proto_depIdxs = []int32{
-	16, // 0: metasrv.datanode.v1.Entry.schema:type_name -> metasrv.v1.TableSchema
-	17, // 1: metasrv.datanode.v1.AppendRequest.route:type_name -> metasrv.datanode.v1.Route
+	18, // 0: metasrv.datanode.v1.Entry.schema:type_name -> metasrv.v1.TableSchema
+	19, // 1: metasrv.datanode.v1.AppendRequest.route:type_name -> metasrv.datanode.v1.Route
 	0,  // 2: metasrv.datanode.v1.AppendRequest.entries:type_name -> metasrv.datanode.v1.Entry
 	3,  // 3: metasrv.datanode.v1.AppendRequest.outcomes:type_name -> metasrv.datanode.v1.Outcomes
-	18, // 4: metasrv.datanode.v1.AppendResponse.ack:type_name -> metasrv.datanode.v1.Ack
+	20, // 4: metasrv.datanode.v1.AppendResponse.ack:type_name -> metasrv.datanode.v1.Ack
 	3,  // 5: metasrv.datanode.v1.AppendResponse.outcomes:type_name -> metasrv.datanode.v1.Outcomes
-	19, // 6: metasrv.datanode.v1.AppendResponse.data_versions:type_name -> metasrv.v1.DataVersionRange
+	21, // 6: metasrv.datanode.v1.AppendResponse.data_versions:type_name -> metasrv.v1.DataVersionRange
 	4,  // 7: metasrv.datanode.v1.Outcomes.refusals:type_name -> metasrv.datanode.v1.Refusal
 	3,  // 8: metasrv.datanode.v1.OutcomeRecord.outcomes:type_name -> metasrv.datanode.v1.Outcomes
-	17, // 9: metasrv.datanode.v1.InstallRequest.route:type_name -> metasrv.datanode.v1.Route
-	9,  // 10: metasrv.datanode.v1.SnapshotHeader.writes:type_name -> metasrv.datanode.v1.AppliedWrite
-	16, // 11: metasrv.datanode.v1.SnapshotHeader.schema:type_name -> metasrv.v1.TableSchema
-	3,  // 12: metasrv.datanode.v1.SnapshotHeader.outcomes:type_name -> metasrv.datanode.v1.Outcomes
-	11, // 13: metasrv.datanode.v1.SnapshotHeader.sources:type_name -> metasrv.datanode.v1.LogPosition
-	20, // 14: metasrv.datanode.v1.ReplicaRecord.table:type_name -> metasrv.v1.Table
-	21, // 15: metasrv.datanode.v1.ReplicaRecord.config:type_name -> metasrv.v1.RegionConfig
-	22, // 16: metasrv.datanode.v1.ReplicaRecord.role:type_name -> metasrv.v1.ReplicaRole
-	23, // 17: metasrv.datanode.v1.Rows.rows:type_name -> metasrv.datanode.v1.Row
-	0,  // 18: metasrv.datanode.v1.Entries.entries:type_name -> metasrv.datanode.v1.Entry
-	15, // 19: metasrv.datanode.v1.LogManifest.logs:type_name -> metasrv.datanode.v1.LogManifest.Log
-	11, // 20: metasrv.datanode.v1.LogManifest.Log.end:type_name -> metasrv.datanode.v1.LogPosition
-	1,  // 21: metasrv.datanode.v1.Replication.Append:input_type -> metasrv.datanode.v1.AppendRequest
-	6,  // 22: metasrv.datanode.v1.Replication.Install:input_type -> metasrv.datanode.v1.InstallRequest
-	24, // 23: metasrv.datanode.v1.Replication.AppendStream:input_type -> metasrv.datanode.v1.Calls
-	2,  // 24: metasrv.datanode.v1.Replication.Append:output_type -> metasrv.datanode.v1.AppendResponse
-	7,  // 25: metasrv.datanode.v1.Replication.Install:output_type -> metasrv.datanode.v1.InstallResponse
-	24, // 26: metasrv.datanode.v1.Replication.AppendStream:output_type -> metasrv.datanode.v1.Calls
-	24, // [24:27] is the sub-list for method output_type
-	21, // [21:24] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	19, // 9: metasrv.datanode.v1.InstallRequest.route:type_name -> metasrv.datanode.v1.Route
+	19, // 10: metasrv.datanode.v1.FetchRequest.route:type_name -> metasrv.datanode.v1.Route
+	21, // 11: metasrv.datanode.v1.FetchRequest.data_versions:type_name -> metasrv.v1.DataVersionRange
+	11, // 12: metasrv.datanode.v1.SnapshotHeader.writes:type_name -> metasrv.datanode.v1.AppliedWrite
+	18, // 13: metasrv.datanode.v1.SnapshotHeader.schema:type_name -> metasrv.v1.TableSchema
+	3,  // 14: metasrv.datanode.v1.SnapshotHeader.outcomes:type_name -> metasrv.datanode.v1.Outcomes
+	13, // 15: metasrv.datanode.v1.SnapshotHeader.sources:type_name -> metasrv.datanode.v1.LogPosition
+	22, // 16: metasrv.datanode.v1.ReplicaRecord.table:type_name -> metasrv.v1.Table
+	23, // 17: metasrv.datanode.v1.ReplicaRecord.config:type_name -> metasrv.v1.RegionConfig
+	24, // 18: metasrv.datanode.v1.ReplicaRecord.role:type_name -> metasrv.v1.ReplicaRole
+	25, // 19: metasrv.datanode.v1.Rows.rows:type_name -> metasrv.datanode.v1.Row
+	0,  // 20: metasrv.datanode.v1.Entries.entries:type_name -> metasrv.datanode.v1.Entry
+	17, // 21: metasrv.datanode.v1.LogManifest.logs:type_name -> metasrv.datanode.v1.LogManifest.Log
+	13, // 22: metasrv.datanode.v1.LogManifest.Log.end:type_name -> metasrv.datanode.v1.LogPosition
+	1,  // 23: metasrv.datanode.v1.Replication.Append:input_type -> metasrv.datanode.v1.AppendRequest
+	6,  // 24: metasrv.datanode.v1.Replication.Install:input_type -> metasrv.datanode.v1.InstallRequest
+	26, // 25: metasrv.datanode.v1.Replication.AppendStream:input_type -> metasrv.datanode.v1.Calls
+	8,  // 26: metasrv.datanode.v1.Replication.Fetch:input_type -> metasrv.datanode.v1.FetchRequest
+	2,  // 27: metasrv.datanode.v1.Replication.Append:output_type -> metasrv.datanode.v1.AppendResponse
+	7,  // 28: metasrv.datanode.v1.Replication.Install:output_type -> metasrv.datanode.v1.InstallResponse
+	26, // 29: metasrv.datanode.v1.Replication.AppendStream:output_type -> metasrv.datanode.v1.Calls
+	9,  // 30: metasrv.datanode.v1.Replication.Fetch:output_type -> metasrv.datanode.v1.FetchResponse
+	27, // [27:31] is the sub-list for method output_type
+	23, // [23:27] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_datanode_v1_kit_proto_init() }
@@ -1438,14 +1571,14 @@ func file_metasrv_datanode_v1_kit_proto_init() {
 		return
 	}
 	file_metasrv_datanode_v1_datanode_proto_init()
-	file_metasrv_datanode_v1_kit_proto_msgTypes[9].OneofWrappers = []any{}
+	file_metasrv_datanode_v1_kit_proto_msgTypes[11].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_datanode_v1_kit_proto_rawDesc), len(file_metasrv_datanode_v1_kit_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

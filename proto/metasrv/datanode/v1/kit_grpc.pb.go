@@ -22,6 +22,7 @@ const (
 	Replication_Append_FullMethodName       = "/metasrv.datanode.v1.Replication/Append"
 	Replication_Install_FullMethodName      = "/metasrv.datanode.v1.Replication/Install"
 	Replication_AppendStream_FullMethodName = "/metasrv.datanode.v1.Replication/AppendStream"
+	Replication_Fetch_FullMethodName        = "/metasrv.datanode.v1.Replication/Fetch"
 )
 
 // ReplicationClient is the client API for Replication service.
@@ -37,6 +38,8 @@ type ReplicationClient interface {
 	Install(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[InstallRequest, InstallResponse], error)
 	// AppendStream carries the calls of Append for many regions.
 	AppendStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Calls, Calls], error)
+	// Fetch returns the region leader's snapshot to a follower that can't apply its log.
+	Fetch(ctx context.Context, in *FetchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchResponse], error)
 }
 
 type replicationClient struct {
@@ -83,6 +86,25 @@ func (c *replicationClient) AppendStream(ctx context.Context, opts ...grpc.CallO
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Replication_AppendStreamClient = grpc.BidiStreamingClient[Calls, Calls]
 
+func (c *replicationClient) Fetch(ctx context.Context, in *FetchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Replication_ServiceDesc.Streams[2], Replication_Fetch_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[FetchRequest, FetchResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Replication_FetchClient = grpc.ServerStreamingClient[FetchResponse]
+
 // ReplicationServer is the server API for Replication service.
 // All implementations must embed UnimplementedReplicationServer
 // for forward compatibility.
@@ -96,6 +118,8 @@ type ReplicationServer interface {
 	Install(grpc.ClientStreamingServer[InstallRequest, InstallResponse]) error
 	// AppendStream carries the calls of Append for many regions.
 	AppendStream(grpc.BidiStreamingServer[Calls, Calls]) error
+	// Fetch returns the region leader's snapshot to a follower that can't apply its log.
+	Fetch(*FetchRequest, grpc.ServerStreamingServer[FetchResponse]) error
 	mustEmbedUnimplementedReplicationServer()
 }
 
@@ -114,6 +138,9 @@ func (UnimplementedReplicationServer) Install(grpc.ClientStreamingServer[Install
 }
 func (UnimplementedReplicationServer) AppendStream(grpc.BidiStreamingServer[Calls, Calls]) error {
 	return status.Error(codes.Unimplemented, "method AppendStream not implemented")
+}
+func (UnimplementedReplicationServer) Fetch(*FetchRequest, grpc.ServerStreamingServer[FetchResponse]) error {
+	return status.Error(codes.Unimplemented, "method Fetch not implemented")
 }
 func (UnimplementedReplicationServer) mustEmbedUnimplementedReplicationServer() {}
 func (UnimplementedReplicationServer) testEmbeddedByValue()                     {}
@@ -168,6 +195,17 @@ func _Replication_AppendStream_Handler(srv interface{}, stream grpc.ServerStream
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Replication_AppendStreamServer = grpc.BidiStreamingServer[Calls, Calls]
 
+func _Replication_Fetch_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(FetchRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(ReplicationServer).Fetch(m, &grpc.GenericServerStream[FetchRequest, FetchResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Replication_FetchServer = grpc.ServerStreamingServer[FetchResponse]
+
 // Replication_ServiceDesc is the grpc.ServiceDesc for Replication service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -191,6 +229,11 @@ var Replication_ServiceDesc = grpc.ServiceDesc{
 			Handler:       _Replication_AppendStream_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
+		},
+		{
+			StreamName:    "Fetch",
+			Handler:       _Replication_Fetch_Handler,
+			ServerStreams: true,
 		},
 	},
 	Metadata: "metasrv/datanode/v1/kit.proto",

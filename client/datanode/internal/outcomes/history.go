@@ -1,0 +1,241 @@
+// Package outcomes records which entries of a log were refused, so that a replica or a replay gives
+// each write the outcome that it had at first. A Journal keeps the records of a node in one file.
+package outcomes
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
+	"github.com/metasrv/metasrv/client/datanode/internal/writeids"
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
+)
+
+// maxMessageBytes limits the messages in one result of Slice. The newest ones are kept.
+const maxMessageBytes = 1 << 20
+
+// History has the outcomes of one range of a replica's log. It is safe for concurrent use.
+type History struct {
+	journal *Journal
+	id      sharedlog.ID
+
+	mu sync.Mutex
+	// The range has the entries that follow entry after, up to last.
+	after uint64
+	last  datanode.Position
+	// refused and messages are in rising order. Their elements never change.
+	refused  []uint64
+	messages []message
+	// While unsaved is true, the file lacks the outcomes that follow entry savedThrough.
+	unsaved      bool
+	savedThrough uint64
+}
+
+// message is the text of a refusal. It is kept as long as the write can be retried.
+type message struct {
+	*datanodepb.Refusal
+	recordedAt time.Time
+}
+
+// Within returns the part of seqs with after < seq <= last. seqs is in rising order.
+func Within(seqs []uint64, after, last uint64) []uint64 {
+	isBefore := func(seq, limit uint64) int { return cmp.Or(cmp.Compare(seq, limit), -1) }
+	from, _ := slices.BinarySearchFunc(seqs, after, isBefore)
+	to, _ := slices.BinarySearchFunc(seqs, last, isBefore)
+	return slices.Clip(seqs[from:max(from, to)])
+}
+
+// Covers reports whether o has the outcome of entry seq.
+func Covers(o *datanodepb.Outcomes, seq uint64) bool {
+	return o.GetAfterSequence() < seq && seq <= o.GetLastSequence()
+}
+
+// IsRefused reports whether o has entry seq as refused.
+func IsRefused(o *datanodepb.Outcomes, seq uint64) bool {
+	_, found := slices.BinarySearch(o.GetRefusedSequences(), seq)
+	return found && Covers(o, seq)
+}
+
+// MessageOf returns the message with which entry seq was refused, if o still has it.
+func MessageOf(o *datanodepb.Outcomes, seq uint64) ([]byte, bool) {
+	i, found := slices.BinarySearchFunc(o.GetRefusals(), seq, func(r *datanodepb.Refusal, seq uint64) int { return cmp.Compare(r.GetSequence(), seq) })
+	if !found {
+		return nil, false
+	}
+	return o.GetRefusals()[i].GetMessage(), true
+}
+
+// FirstApplied returns the first entry that refusing has as refused and other as applied, or 0.
+func FirstApplied(refusing, other *datanodepb.Outcomes) uint64 {
+	last := min(refusing.GetLastSequence(), other.GetLastSequence())
+	for _, seq := range Within(refusing.GetRefusedSequences(), other.GetAfterSequence(), last) {
+		if !IsRefused(other, seq) {
+			return seq
+		}
+	}
+	return 0
+}
+
+// FirstDifference returns the first entry for which a and b have different outcomes, or 0.
+func FirstDifference(a, b *datanodepb.Outcomes) uint64 {
+	first, second := FirstApplied(a, b), FirstApplied(b, a)
+	if first == 0 || second == 0 {
+		return first + second
+	}
+	return min(first, second)
+}
+
+// Last returns the last entry of the range.
+func (h *History) Last() datanode.Position {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.last
+}
+
+// Slice returns what is known of the entries that follow entry after, up to last.
+func (h *History) Slice(after, last uint64) *datanodepb.Outcomes {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.slice(after, last)
+}
+
+func (h *History) slice(after, last uint64) *datanodepb.Outcomes {
+	o := &datanodepb.Outcomes{AfterSequence: max(after, h.after), LastSequence: min(last, h.last.Seq)}
+	o.RefusedSequences = Within(h.refused, o.AfterSequence, o.LastSequence)
+	size := 0
+	for _, m := range slices.Backward(h.messages[:h.countMessagesThrough(o.LastSequence)]) {
+		if m.GetSequence() <= o.AfterSequence || size > maxMessageBytes {
+			break
+		}
+		size += len(m.GetMessage())
+		o.Refusals = append(o.Refusals, m.Refusal)
+	}
+	slices.Reverse(o.Refusals)
+	return o
+}
+
+func (h *History) countMessagesThrough(seq uint64) int {
+	count, _ := slices.BinarySearchFunc(h.messages, seq, func(m message, seq uint64) int { return cmp.Or(cmp.Compare(m.GetSequence(), seq), -1) })
+	return count
+}
+
+// Put records the outcomes in o up to the entry last, in place of different ones. If o begins after
+// the range, the range is forgotten. Put reports whether it has recorded a new refusal, or has
+// changed an outcome.
+func (h *History) Put(o *datanodepb.Outcomes, last datanode.Position) (notable bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	differs := FirstDifference(o, h.slice(o.GetAfterSequence(), last.Seq))
+	if differs == 0 {
+		return h.extend(o, last)
+	}
+	later, end := h.slice(last.Seq, h.last.Seq), h.last
+	h.truncate(datanode.Position{Seq: differs - 1})
+	h.extend(o, last)
+	h.extend(later, end)
+	return true
+}
+
+// Extend is like Put, but changes no outcome that is recorded already.
+func (h *History) Extend(o *datanodepb.Outcomes, last datanode.Position) (notable bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.extend(o, last)
+}
+
+func (h *History) extend(o *datanodepb.Outcomes, last datanode.Position) (notable bool) {
+	if last.Seq <= h.last.Seq {
+		return false
+	}
+	if o.GetAfterSequence() > h.last.Seq {
+		h.reset(datanode.Position{Seq: min(o.GetAfterSequence(), last.Seq)})
+	}
+	refused := Within(o.GetRefusedSequences(), h.last.Seq, last.Seq)
+	h.refused = append(h.refused, refused...)
+	for _, r := range o.GetRefusals() {
+		if h.last.Seq < r.GetSequence() && r.GetSequence() <= last.Seq {
+			h.messages = append(h.messages, message{r, time.Now()})
+		}
+	}
+	h.markUnsaved(h.last.Seq)
+	h.last = last
+	return len(refused) > 0
+}
+
+// truncate forgets the outcomes that follow the entry end.
+func (h *History) truncate(end datanode.Position) {
+	h.refused = Within(h.refused, 0, end.Seq)
+	h.messages = slices.Clip(h.messages[:h.countMessagesThrough(end.Seq)])
+	h.last = end
+	h.markUnsaved(end.Seq)
+}
+
+// Reset forgets all outcomes.
+func (h *History) Reset() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.reset(datanode.Position{})
+}
+
+// reset makes the range an empty one at the entry start.
+func (h *History) reset(start datanode.Position) {
+	h.after, h.last = start.Seq, start
+	h.refused, h.messages = nil, nil
+	h.markUnsaved(0)
+}
+
+func (h *History) markUnsaved(after uint64) {
+	if h.unsaved {
+		h.savedThrough = min(h.savedThrough, after)
+		return
+	}
+	h.unsaved, h.savedThrough = true, after
+	h.journal.noteUnsaved(h)
+}
+
+// Trim frees the outcomes up to entry seq, and the messages that no retry needs any more.
+func (h *History) Trim(seq uint64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.after = max(h.after, min(seq, h.last.Seq))
+	if kept := Within(h.refused, h.after, h.last.Seq); len(kept) < len(h.refused) {
+		h.refused = slices.Clone(kept)
+	}
+	expired := 0
+	for expired < len(h.messages) && time.Since(h.messages[expired].recordedAt) > writeids.Lifetime {
+		expired++
+	}
+	if expired > 0 {
+		h.messages = slices.Clone(h.messages[expired:])
+	}
+}
+
+// takeRecord returns the record for the file, with all outcomes or only the unsaved ones.
+func (h *History) takeRecord(all bool) *datanodepb.OutcomeRecord {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	after := h.savedThrough
+	if all {
+		after = 0
+	}
+	h.unsaved = false
+	return &datanodepb.OutcomeRecord{
+		RegionId: uint64(h.id.Region), ReplicaId: uint64(h.id.Replica), Outcomes: h.slice(after, h.last.Seq), LastEpoch: h.last.Epoch,
+		ReplacesAll: after <= h.after,
+	}
+}
+
+// load applies a record of the file.
+func (h *History) load(record *datanodepb.OutcomeRecord) {
+	o := record.GetOutcomes()
+	start := datanode.Position{Epoch: record.GetLastEpoch(), Seq: o.GetAfterSequence()}
+	if record.GetReplacesAll() || start.Seq > h.last.Seq {
+		h.reset(start)
+	} else if start.Seq < h.last.Seq {
+		h.truncate(start)
+	}
+	h.extend(o, datanode.Position{Epoch: record.GetLastEpoch(), Seq: o.GetLastSequence()})
+}

@@ -1,0 +1,95 @@
+package replicated
+
+import (
+	"errors"
+	"os"
+	"strings"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/internal/outcomes"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// spoiledPrefix begins the divergedFile of a blocked replica. The needed build and the cause follow,
+// on a line each. Release 0.4.0 takes the replica for damaged.
+const spoiledPrefix = "the state must be replaced by a snapshot\n"
+
+// blockage is the reason why a program can't go on with a log. The replica keeps its files and
+// stores further entries, but serves no request.
+type blockage struct {
+	datanode.BlockedError
+	// seq is the entry that can't be applied, or 0 if the state itself can't be used.
+	seq uint64
+	// unrecorded is true if the outcome of that entry is not known.
+	unrecorded bool
+	// spoiled is true if the state has a wrong outcome. Only a snapshot ends that.
+	spoiled bool
+}
+
+func (b *blockage) Unwrap() error { return &b.BlockedError }
+
+// asBlockage returns the blockage in err, or nil.
+func asBlockage(err error) *blockage {
+	b, _ := errors.AsType[*blockage](err)
+	return b
+}
+
+// block keeps the replica from applying entries and from serving requests.
+func (r *replica) block(b *blockage) {
+	if old := r.blocked.Load(); old != nil && (old.spoiled || !b.spoiled) {
+		return
+	}
+	r.blocked.Store(b)
+	r.logger.Warn("replica is blocked; it keeps its files, and serves no request", "build", r.s.build.name, "reason", b.Error())
+	if !b.spoiled {
+		return
+	}
+	if err := datanode.WriteFile(r.path(divergedFile), []byte(spoiledPrefix+b.NeededBuild+"\n"+b.Cause)); err != nil {
+		_ = r.fail(errors.Join(errDiverged, err))
+	}
+}
+
+// readSpoiled returns the blockage in the replica's divergedFile, or nil.
+func (r *replica) readSpoiled() *blockage {
+	data, _ := os.ReadFile(r.path(divergedFile)) // checkIntact reports the error
+	text, ok := strings.CutPrefix(string(data), spoiledPrefix)
+	if !ok {
+		return nil
+	}
+	b := &blockage{spoiled: true}
+	b.NeededBuild, b.Cause, _ = strings.Cut(strings.ToValidUTF8(text, "?"), "\n")
+	return b
+}
+
+// unblockIfDecided ends a blockage whose write has got another outcome. r.compareMu is held.
+func (r *replica) unblockIfDecided() {
+	b := r.blocked.Load()
+	if b == nil || b.seq == 0 || b.spoiled || b.NeededDataVersion != 0 {
+		return
+	}
+	recorded := r.history.Slice(b.seq-1, b.seq)
+	if outcomes.IsRefused(recorded, b.seq) || b.unrecorded && outcomes.Covers(recorded, b.seq) {
+		r.blocked.CompareAndSwap(b, nil)
+	}
+}
+
+// checkNotBlocked returns an error for requests, which clients retry.
+func (r *replica) checkNotBlocked() error {
+	b := r.blocked.Load()
+	if b == nil {
+		return nil
+	}
+	return metasrv.ErrNotReady.With("the replica of region %s is blocked: %v", r.info.Region, b)
+}
+
+// reportProgram implements datanode.AgentConfig.ReportProgram.
+func (s *service) reportProgram() *metasrvpb.ProgramReport {
+	report := &metasrvpb.ProgramReport{StoredDataVersion: uint32(s.storage.dataVersion.Load())}
+	for _, r := range s.storage.intact() {
+		if b := r.blocked.Load(); b != nil {
+			b.AddTo(report, r.info.Region, r.info.ID)
+		}
+	}
+	return report
+}

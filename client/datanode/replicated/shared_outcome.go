@@ -1,0 +1,151 @@
+package replicated
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/metasrv/metasrv/client/datanode/internal/outcomes"
+	"github.com/metasrv/metasrv/client/datanode/shared"
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+const (
+	// recordDelay is how long an idle region leaves the outcomes of its last batch unrecorded.
+	recordDelay = 2 * time.Second
+	// handoverWait is how long the next owner waits for the last objects of a region, at most.
+	handoverWait = time.Second
+	// maxMoveCheckpointBytes is the size up to which a region stores a checkpoint before each move.
+	maxMoveCheckpointBytes = 4 << 20
+)
+
+// replay gets a batch of a region that is opening. Each batch has the outcomes of the previous one,
+// so it is applied one step later.
+func (r *sharedRegion) replay(data []byte) error {
+	batch := &datanodepb.AppendRequest{}
+	if err := proto.Unmarshal(data, batch); err != nil {
+		return err
+	}
+	previous := r.unreplayed
+	r.unreplayed = batch
+	return r.apply(previous, batch.GetOutcomes())
+}
+
+// finishReplay decides the last batch. It records the outcomes if the next owner might differ.
+func (r *sharedRegion) finishReplay(ctx context.Context) error {
+	last := r.unreplayed
+	r.unreplayed = nil
+	if err := r.apply(last, nil); err != nil || !r.unconfirmed {
+		return err
+	}
+	return r.recordOutcomes(ctx)
+}
+
+// apply applies a batch, which may be nil. The caller has the turn.
+func (r *sharedRegion) apply(batch *datanodepb.AppendRequest, recorded *datanodepb.Outcomes) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.unrecorded, r.unconfirmed = nil, false
+	entries, after := batch.GetEntries(), r.progress.applied.Seq
+	if len(entries) == 0 {
+		return nil
+	}
+	r.engine.metrics.appliedEntries.Add(float64(len(entries)))
+	f := &referee{build: &r.engine.build, nameOf: func(uint32) string { return batch.GetBuild() }, recorded: recorded, leads: true, stopsAtOnce: true}
+	if r.failure = r.progress.apply(entries, r.machine.apply, f); r.failure != nil {
+		return r.failure
+	}
+	raise(&r.engine.dataVersion, uint64(r.progress.version))
+	if outcomes.Covers(recorded, r.progress.applied.Seq) || entries[0].GetSchema() != nil { // that entry is alone, and no write
+		return nil
+	}
+	r.unrecorded = &datanodepb.Outcomes{AfterSequence: after, LastSequence: r.progress.applied.Seq, Refusals: f.messages}
+	for _, m := range f.messages {
+		r.unrecorded.RefusedSequences = append(r.unrecorded.RefusedSequences, m.GetSequence())
+	}
+	r.unconfirmed = f.unconfirmed != 0 && !r.engine.build.versions.IsDeclared()
+	return nil
+}
+
+// recordOutcomes stores a batch without entries, if the last outcomes depend on the build. The caller
+// has the turn.
+func (r *sharedRegion) recordOutcomes(ctx context.Context) error {
+	if r.unrecorded == nil || r.engine.build.versions.IsDeclared() {
+		return nil
+	}
+	return r.store(ctx, nil)
+}
+
+// storeContext returns the context for the objects of an opening. After a handover, it lasts until
+// release or the end of the stop, so that the last batch has a known outcome.
+func (e *objectEngine) storeContext(opening context.Context) (_ context.Context, release context.CancelFunc) {
+	ctx, release := context.WithCancel(e.saving)
+	context.AfterFunc(opening, func() {
+		if !errors.Is(context.Cause(opening), shared.ErrHandover) {
+			release()
+		}
+	})
+	return ctx, release
+}
+
+// Close ends the goroutines of the region. After a handover, it first stores what the next release
+// needs. The upload of a large state goes on in the background.
+func (e *objectEngine) Close(ctx context.Context, r *sharedRegion) error {
+	stored := make(chan struct{})
+	e.closing.Go(func() {
+		defer r.release()
+		r.work.Wait()
+		saved, err := r.saveForNextOwner()
+		if err = errors.Join(err, r.machine.close()); err != nil {
+			r.machine.logger.Warn("the region was not saved, so its next owner applies the log again", "error", err)
+		}
+		close(stored)
+		if saved {
+			_ = r.log.Collect(r.storing) // the next collection deletes the rest
+		}
+	})
+	select {
+	case <-stored:
+	case <-time.After(handoverWait):
+	case <-ctx.Done():
+	}
+	return nil
+}
+
+// saveForNextOwner records the last outcomes. It also stores a checkpoint if the datanode stops, or
+// if that is cheap and the next owner may have other rules.
+func (r *sharedRegion) saveForNextOwner() (checkpointed bool, err error) {
+	ctx, e := r.storing, r.engine
+	if !errors.Is(context.Cause(r.opening), shared.ErrHandover) || ctx.Err() != nil || e.failed.Load() || r.failure != nil {
+		return false, nil
+	}
+	stopping := e.stopBegan.Err() != nil
+	if stopping && r.needsVersionEntry() {
+		err = r.store(ctx, []*datanodepb.Entry{r.emptyEntry()})
+	}
+	if err = errors.Join(err, r.recordOutcomes(ctx)); err != nil || r.progress.applied.Seq == r.checkpointSeq {
+		return false, err
+	}
+	if !stopping && (e.build.versions.IsDeclared() || r.log.Bytes() > maxMoveCheckpointBytes) {
+		return false, nil
+	}
+	err = r.checkpoint(ctx)
+	return err == nil, err
+}
+
+func (r *sharedRegion) dataVersionToLog() uint32 {
+	return r.engine.build.versionToLog(r.progress.version, r.engine.poolVersion())
+}
+
+func (r *sharedRegion) needsVersionEntry() bool {
+	return r.dataVersionToLog() > max(1, r.progress.version)
+}
+
+// emptyEntry returns an entry that has only the time and the data version.
+func (r *sharedRegion) emptyEntry() *datanodepb.Entry {
+	return &datanodepb.Entry{Schema: cmp.Or(r.progress.schema, &metasrvpb.TableSchema{}), TimeMs: time.Now().UnixMilli()}
+}
