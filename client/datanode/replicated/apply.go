@@ -125,7 +125,7 @@ func (r *replica) applyBatch() ([]*datanodepb.Entry, error) {
 		}
 		return nil, r.fail(err) // before a query sees the state
 	}
-	if blocked != nil && !r.backend.hasPosition(r.progress.applied) {
+	if blocked != nil && blocked.NeededDataVersion == 0 && r.backend.keepPosition(r.progress.applied) != nil {
 		blocked.spoiled = true
 	}
 	r.publishState(f, blocked)

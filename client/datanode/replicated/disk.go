@@ -150,9 +150,11 @@ func (b *diskBackend) apply(batch Batch) error {
 	return b.machine.Load().Apply(batch)
 }
 
-func (b *diskBackend) hasPosition(p datanode.Position) bool {
-	stored, err := b.machine.Load().Applied()
-	return err == nil && stored == p
+func (b *diskBackend) keepPosition(p datanode.Position) error {
+	if stored, err := b.machine.Load().Applied(); err != nil || stored != p {
+		return cmp.Or(err, fmt.Errorf("the engine has kept entry %d as its position", stored.Seq))
+	}
+	return b.engine.sync()
 }
 
 func (b *diskBackend) query(read Read) ([]byte, error) { return b.machine.Load().Query(read) }

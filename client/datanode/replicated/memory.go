@@ -193,8 +193,8 @@ func (b *memoryBackend) scan(start, end string, yield func(string, []byte) bool)
 	return b.r.guard("Scan", func() error { return b.r.refusalOf(scanner.Scan(start, end, yield)) })
 }
 
-// hasPosition is true, because the position is saved with the state.
-func (b *memoryBackend) hasPosition(datanode.Position) bool { return true }
+// keepPosition has nothing to do, because the kit keeps the position.
+func (b *memoryBackend) keepPosition(datanode.Position) error { return nil }
 
 func (b *memoryBackend) size() uint64 { return uint64(b.r.log.Bytes()) }
 

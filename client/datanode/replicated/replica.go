@@ -33,10 +33,11 @@ type backend interface {
 	// the program can't use the state, load returns the header and a blockage.
 	create() error
 	load() (*datanodepb.SnapshotHeader, error)
-	// The caller of apply, hasPosition and close has the replica's turn and its lock.
+	// The caller of apply, keepPosition and close has the replica's turn and its lock.
 	apply(Batch) error
-	// hasPosition reports whether the state names the given entry as its last one.
-	hasPosition(datanode.Position) bool
+	// keepPosition makes sure that a restart goes on after the given entry at the latest, although the
+	// last batch but one has named a later one.
+	keepPosition(datanode.Position) error
 	close() error
 	// The caller of query has the read lock.
 	query(Read) ([]byte, error)

@@ -3,13 +3,11 @@ package replicated
 import (
 	"cmp"
 	"context"
-	"errors"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv/client/datanode/internal/outcomes"
-	"github.com/metasrv/metasrv/client/datanode/shared"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -17,10 +15,6 @@ import (
 const (
 	// recordDelay is how long an idle region leaves the outcomes of its last batch unrecorded.
 	recordDelay = 2 * time.Second
-	// handoverWait is how long the next owner waits for the last objects of a region, at most.
-	handoverWait = time.Second
-	// maxMoveCheckpointBytes is the size up to which a region stores a checkpoint before each move.
-	maxMoveCheckpointBytes = 4 << 20
 )
 
 // replay gets a batch of a region that is opening. Each batch has the outcomes of the previous one,
@@ -78,63 +72,6 @@ func (r *sharedRegion) recordOutcomes(ctx context.Context) error {
 		return nil
 	}
 	return r.store(ctx, nil)
-}
-
-// storeContext returns the context for the objects of an opening. After a handover, it lasts until
-// release or the end of the stop, so that the last batch has a known outcome.
-func (e *objectEngine) storeContext(opening context.Context) (_ context.Context, release context.CancelFunc) {
-	ctx, release := context.WithCancel(e.saving)
-	context.AfterFunc(opening, func() {
-		if !errors.Is(context.Cause(opening), shared.ErrHandover) {
-			release()
-		}
-	})
-	return ctx, release
-}
-
-// Close ends the goroutines of the region. After a handover, it first stores what the next release
-// needs. The upload of a large state goes on in the background.
-func (e *objectEngine) Close(ctx context.Context, r *sharedRegion) error {
-	stored := make(chan struct{})
-	e.closing.Go(func() {
-		defer r.release()
-		r.work.Wait()
-		saved, err := r.saveForNextOwner()
-		if err = errors.Join(err, r.machine.close()); err != nil {
-			r.machine.logger.Warn("the region was not saved, so its next owner applies the log again", "error", err)
-		}
-		close(stored)
-		if saved {
-			_ = r.log.Collect(r.storing) // the next collection deletes the rest
-		}
-	})
-	select {
-	case <-stored:
-	case <-time.After(handoverWait):
-	case <-ctx.Done():
-	}
-	return nil
-}
-
-// saveForNextOwner records the last outcomes. It also stores a checkpoint if the datanode stops, or
-// if that is cheap and the next owner may have other rules.
-func (r *sharedRegion) saveForNextOwner() (checkpointed bool, err error) {
-	ctx, e := r.storing, r.engine
-	if !errors.Is(context.Cause(r.opening), shared.ErrHandover) || ctx.Err() != nil || e.failed.Load() || r.failure != nil {
-		return false, nil
-	}
-	stopping := e.stopBegan.Err() != nil
-	if stopping && r.needsVersionEntry() {
-		err = r.store(ctx, []*datanodepb.Entry{r.emptyEntry()})
-	}
-	if err = errors.Join(err, r.recordOutcomes(ctx)); err != nil || r.progress.applied.Seq == r.checkpointSeq {
-		return false, err
-	}
-	if !stopping && (e.build.versions.IsDeclared() || r.log.Bytes() > maxMoveCheckpointBytes) {
-		return false, nil
-	}
-	err = r.checkpoint(ctx)
-	return err == nil, err
 }
 
 func (r *sharedRegion) dataVersionToLog() uint32 {

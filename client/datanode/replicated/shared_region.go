@@ -7,6 +7,7 @@ import (
 	"io"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -41,8 +42,8 @@ type sharedRegion struct {
 	// turn is held from an append until it is applied, and during a snapshot.
 	turn chan struct{}
 	work sync.WaitGroup
-	// checkpointSeq is the last entry of the last checkpoint. It belongs to takeCheckpoints.
-	checkpointSeq uint64
+	// checkpointSeq is the last entry of the last checkpoint.
+	checkpointSeq atomic.Uint64
 
 	// The turn guards the fields up to mu. unreplayed is the last batch that an opening has read.
 	unreplayed *datanodepb.AppendRequest
@@ -301,6 +302,6 @@ func (r *sharedRegion) checkpoint(ctx context.Context) error {
 	if err := r.log.Checkpoint(ctx, snapshot); err != nil {
 		return err
 	}
-	r.checkpointSeq = seq
+	raise(&r.checkpointSeq, seq)
 	return nil
 }

@@ -39,6 +39,14 @@ type Creator interface {
 	Create(ctx context.Context, info RegionInfo) error
 }
 
+// HandoverPreparer is a region that stores something for its next owner when its datanode stops.
+type HandoverPreparer interface {
+	// PrepareHandover is called once the region has lost its lease during the stop. metasrv chooses the
+	// next owner after it returns, so clients wait meanwhile. ctx lasts a second. In other handovers,
+	// the next owner waits for Engine.Close instead.
+	PrepareHandover(ctx context.Context)
+}
+
 // TableInfo identifies the table that Engine.Purge deletes.
 type TableInfo struct {
 	Cluster uint64

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 
 	"github.com/google/uuid"
 	"golang.org/x/sync/semaphore"
@@ -40,6 +41,9 @@ type Node[R any] struct {
 	serving               sync.Once
 	// running counts the goroutines of the openings.
 	running sync.WaitGroup
+
+	// stopping is true from the beginning of the handover on.
+	stopping atomic.Bool
 
 	mu sync.RWMutex
 	// regions has the last opening of each region. A failed one stays until it is replaced or
@@ -147,6 +151,7 @@ func (n *Node[R]) Run(ctx context.Context) error {
 		select {
 		case <-running.Done():
 		case <-ctx.Done():
+			n.stopping.Store(true)
 			handover.Run(running, n.heartbeats, handover.Timeout(n.cfg.StopTimeout, n.cfg.Probe != nil, n.Regions()), n.cfg.Logger)
 			stop()
 		}

@@ -57,6 +57,8 @@ type opening[R any] struct {
 	config  *metasrvpb.RegionConfig
 	endedAt time.Time
 	dropped bool
+	// prepared is true once the region has had its call of PrepareHandover.
+	prepared bool
 }
 
 func isClosed(c <-chan struct{}) bool {

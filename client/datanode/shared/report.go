@@ -25,6 +25,9 @@ func (n *Node[R]) openings() []*opening[R] {
 // collect returns the report for a heartbeat.
 func (n *Node[R]) collect(ctx context.Context) (client.HeartbeatReport, error) {
 	report := client.HeartbeatReport{Health: n.health.report(n.cfg.Pinger != nil)}
+	if n.stopping.Load() {
+		n.prepareHandovers(ctx)
+	}
 	tables := map[metasrv.TableID]bool{}
 	report.Program = &metasrvpb.ProgramReport{}
 	if n.cfg.ReportProgram != nil {

@@ -1,0 +1,213 @@
+package replicated
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/metasrv/metasrv/internal/devtools/suite"
+	"github.com/metasrv/metasrv/internal/devtools/testwait"
+)
+
+func TestOrderlyStopSavesTheStateForAStricterRelease(t *testing.T) {
+	simulateReleases(t, allKinds, lenient, func(t *testing.T, c *releaseCluster) {
+		defer c.keepsReplicas()()
+		c.count(3, disputed)
+		c.net.Cut(memberHost)
+		c.switchTo(strict, inOrder, c.nodes...)
+		c.net.Heal(memberHost)
+		c.wantRefused(strict)
+		c.wantEverywhere(3)
+	})
+}
+
+func TestStricterReleaseAfterACrashWaitsForTheOldOne(t *testing.T) {
+	suite.Simulation(t)
+	// With the same name, the releases differ only in a setting.
+	for _, next := range []release{strict, {build: lenient.build, refusesFrom: 1}} {
+		t.Run(next.build, func(t *testing.T) {
+			simulateReleases(t, allKinds, lenient, func(t *testing.T, c *releaseCluster) {
+				defer c.keepsReplicas()()
+				c.must(c.write(disputed))
+				c.must(c.write(nil))
+				if next.build == lenient.build && c.kind == sharedKind {
+					time.Sleep(2 * recordDelay)
+				}
+				c.switchTo(next, c.crashAll, c.nodes...)
+				c.wantUnavailable()
+				c.wantStatus("lenient", "refuses write 3")
+				time.Sleep(time.Minute)
+
+				c.switchTo(lenient, inOrder, c.nodes[1])
+				c.wantCount("4")
+				c.switchTo(next, inOrder, c.nodes[1])
+				c.wantEverywhere(2)
+			})
+		})
+	}
+}
+
+// No replica has recorded the outcome of the last write, but its entry names the build.
+func TestPowerFailureLosesNoAcknowledgedWrite(t *testing.T) {
+	suite.Simulation(t)
+	simulateReleases(t, allKinds, lenient, func(t *testing.T, c *releaseCluster) {
+		c.must(c.write(disputed))
+		c.switchTo(strict, func(n *node) {
+			c.crashAll(n)
+			c.must(os.RemoveAll(filepath.Join(n.dir, journalFile)))
+		}, c.nodes...)
+		c.wantUnavailable()
+		c.wantStatus("lenient", "may have applied")
+		c.switchTo(lenient, inOrder, c.nodes[2])
+		c.wantCount("3")
+	})
+}
+
+func TestRefusedWriteStaysWithoutEffect(t *testing.T) {
+	simulateReleases(t, allKinds, strict, func(t *testing.T, c *releaseCluster) {
+		defer c.keepsReplicas()()
+		c.wantRefused(strict)
+		c.switchTo(lenient, c.crashAll, c.nodes...)
+		c.wantEverywhere(0)
+	})
+}
+
+func TestFailoverToAnotherBuildKeepsEachOutcome(t *testing.T) {
+	suite.Simulation(t)
+	for _, leads := range []release{lenient, strict} {
+		t.Run(leads.build, func(t *testing.T) {
+			simulateReleases(t, localKinds, map[release]release{lenient: strict, strict: lenient}[leads], func(t *testing.T, c *releaseCluster) {
+				defer c.keepsReplicas()()
+				c.switchTo(leads, inOrder, c.nodes[0])
+				c.lead(c.nodes[0])
+				applied := 0
+				if c.write(disputed) == nil {
+					applied = 1
+				}
+				c.kill(c.nodes[0])
+				if leads == strict {
+					c.wantCount("2")
+				}
+				time.Sleep(10 * time.Second)
+				c.start(c.nodes[0])
+				time.Sleep(15 * time.Second)
+				c.wantEverywhere(applied)
+			})
+		})
+	}
+}
+
+// The followers can't apply what the leader accepts. They stay in sync, so the region takes writes.
+func TestCanaryNeitherStopsItsRegionNorCopiesItAgainAndAgain(t *testing.T) {
+	suite.Simulation(t)
+	simulateReleases(t, localKinds, strict, func(t *testing.T, c *releaseCluster) {
+		defer c.keepsReplicas()()
+		canary, old := c.nodes[0], c.nodes[1]
+		c.switchTo(lenient, inOrder, canary)
+		c.lead(canary)
+		slowest := c.underLoad(time.Second, func() { // it doesn't use the key "k"
+			for range 30 {
+				c.count(1, disputed)
+			}
+		})
+		if copies := c.metric(old, "snapshots_installed_total"); slowest > time.Second || copies < 1 || copies > 4 {
+			t.Errorf("the slowest write took %s, and a follower has installed %d snapshots", slowest, copies)
+		}
+		c.wantStatus("strict", "lenient")
+		time.Sleep(time.Minute)
+		c.wantEverywhere(30)
+	})
+}
+
+// With the same build, an engine gets whole batches, and can't take the later writes back.
+func TestSpoiledEngineGetsASnapshot(t *testing.T) {
+	suite.Simulation(t)
+	simulateReleases(t, []string{diskKind}, strict, func(t *testing.T, c *releaseCluster) {
+		defer c.keepsReplicas()()
+		c.switchTo(release{build: strict.build}, inOrder, c.nodes[0])
+		c.lead(c.nodes[0])
+		var writers sync.WaitGroup
+		c.net.Delay(c.nodes[0].ip, c.nodes[1].ip, 10*time.Millisecond) // so the writes share a batch
+		for i := range 20 {
+			writers.Go(func() {
+				time.Sleep(time.Duration(i) * 100 * time.Microsecond)
+				c.count(1, [][]byte{nil, disputed}[i%2])
+			})
+		}
+		testwait.Poller{Timeout: 5 * time.Second, Interval: time.Millisecond}.Until(t, "a follower is spoiled", func() bool {
+			markers, _ := filepath.Glob(filepath.Join(c.nodes[1].dir, "region-*", divergedFile))
+			return len(markers) > 0
+		})
+		c.switchTo(strict, c.kill, c.nodes[1])
+		writers.Wait()
+		time.Sleep(time.Minute)
+		c.wantEverywhere(20)
+	})
+}
+
+func TestOperatorAcceptsTheRefusalsOfANewRelease(t *testing.T) {
+	suite.Simulation(t)
+	simulateReleases(t, localKinds, lenient, func(t *testing.T, c *releaseCluster) {
+		c.must(c.write(disputed))
+		c.must(c.write(nil))
+		c.switchTo(strict, c.crashAll, c.nodes...)
+		c.wantUnavailable()
+		for _, folder := range c.replicaFolders() {
+			c.must(os.WriteFile(filepath.Join(folder, acceptLossFile), nil, 0o600))
+		}
+		c.switchTo(strict, inOrder, c.nodes...)
+		c.wantEverywhere(1)
+	})
+}
+
+func TestUnreadableSnapshotOfAnotherBuildIsKept(t *testing.T) {
+	suite.Simulation(t)
+	simulateReleases(t, []string{memoryKind, sharedKind}, lenient, func(t *testing.T, c *releaseCluster) {
+		defer c.keepsReplicas()()
+		c.switchTo(release{build: "older", unreadable: true}, inOrder, c.nodes...)
+		c.wantStatus("lenient", "can't read the snapshot")
+		c.switchTo(lenient, inOrder, c.nodes...)
+		c.wantEverywhere(0)
+	})
+}
+
+func TestSplitBetweenBuildsKeepsARefusal(t *testing.T) {
+	suite.Simulation(t)
+	simulateReleases(t, localKinds, lenient, func(t *testing.T, c *releaseCluster) {
+		c.switchTo(strict, inOrder, c.nodes[0])
+		c.lead(c.nodes[0])
+		ctx, stop := context.WithCancel(t.Context())
+		var writer sync.WaitGroup
+		writer.Go(func() {
+			for ctx.Err() == nil {
+				_, _ = c.Write(ctx, "t", "k", disputed)
+				time.Sleep(5 * time.Millisecond)
+			}
+		})
+		c.await(c.Metasrv().SplitRegion(t.Context(), c.firstRegion("t")))
+		stop()
+		writer.Wait()
+		c.wantEqualReplicas()
+	})
+}
+
+func TestStopDoesNotWaitForASlowSave(t *testing.T) {
+	simulateWith(t, onDisk, 1, func(t *testing.T, c *cluster) {
+		c.count(3, nil)
+		n, began := c.nodes[0], time.Now()
+		n.faults.set("Sync", func() error {
+			time.Sleep(time.Minute)
+			return nil
+		})
+		if n.stop(); time.Since(began) > 13*time.Second {
+			t.Errorf("the stop took %s", time.Since(began))
+		}
+		n.faults.set("Sync", nil)
+		time.Sleep(time.Minute)
+		c.start(n)
+		c.wantOnEachNode("3")
+	})
+}
