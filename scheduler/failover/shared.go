@@ -13,8 +13,6 @@ import (
 const (
 	// reopenDelay is the time between the attempts to open a region that keeps failing.
 	reopenDelay = 30 * time.Second
-	// blockedReopenDelay is that time for a blocked region, while no node has a fitting program.
-	blockedReopenDelay = 5 * time.Minute
 )
 
 // planReassignment is planElection for a shared region. A node that has restarted gets its regions
@@ -58,7 +56,7 @@ func (p *planner) chooseOwner(region *storagepb.RegionRecord, among []metasrv.No
 func (f *Loop) awaitsOwner(p *planner, region *storagepb.RegionRecord, owner *storagepb.ReplicaRecord) bool {
 	if p.IsBlocked(owner) && !p.HasStorageChanged(owner) {
 		canMove := !p.halted && len(p.FittingOwners(region)) > 0
-		return !canMove && p.Absent[metasrv.ReplicaID(owner.GetReplicaId())].For < blockedReopenDelay
+		return !canMove && p.Absent[metasrv.ReplicaID(owner.GetReplicaId())].For < reopenDelay
 	}
 	if p.IsOpening(owner) || p.HasStorageChanged(owner) {
 		return p.IsOpening(owner)
