@@ -60,7 +60,7 @@ func TestPowerFailureLosesNoAcknowledgedWrite(t *testing.T) {
 			c.must(os.RemoveAll(filepath.Join(n.dir, journalFile)))
 		}, c.nodes...)
 		c.wantUnavailable()
-		c.wantStatus("lenient", "may have applied")
+		c.wantStatus("may have applied")
 		c.switchTo(lenient, inOrder, c.nodes[2])
 		c.wantCount("3")
 	})

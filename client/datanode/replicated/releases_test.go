@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/frontend"
+	"github.com/metasrv/metasrv/internal/devtools/storetest"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -129,7 +131,13 @@ func (c *releaseCluster) runNode(ctx context.Context, cfg Config) error {
 	case memoryKind:
 		return Run(ctx, cfg, newMachine)
 	case sharedKind:
-		return RunShared(ctx, cfg, &c.store, newMachine)
+		store := storetest.Intercept(&c.store, func(context.Context, storetest.Call) error {
+			if c.nodes[cfg.ID-1].crashed.Load() {
+				return net.ErrClosed
+			}
+			return nil
+		})
+		return RunShared(ctx, cfg, store, newMachine)
 	}
 	return RunEngine(ctx, cfg, func(dir string) (releaseEngine, error) {
 		e, err := openFileEngine(dir, c.nodes[cfg.ID-1])
