@@ -84,6 +84,14 @@ func (m *metrics) addGauges(s *storage) {
 		m.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: metricPrefix + name, Help: help}, value))
 	}
 	gauge("replicas", "Intact replicas.", func() float64 { return float64(len(s.intact())) })
+	gauge("blocked_replicas", "Intact replicas whose program can't apply their log.", func() (count float64) {
+		for _, r := range s.intact() {
+			if r.blocked.Load() != nil {
+				count++
+			}
+		}
+		return count
+	})
 	gauge("log_size_bytes", "Bytes of the records in the log's files.", func() float64 {
 		_, total := s.logs.Size()
 		return float64(total)

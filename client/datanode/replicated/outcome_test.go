@@ -8,8 +8,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/internal/devtools/suite"
 	"github.com/metasrv/metasrv/internal/devtools/testwait"
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
 func TestOrderlyStopSavesTheStateForAStricterRelease(t *testing.T) {
@@ -48,6 +50,24 @@ func TestStricterReleaseAfterACrashWaitsForTheOldOne(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Each build has applied a write that the other refuses, and the log of node 1 has both.
+func TestLogOfTwoBuildsIsAppliedInTurns(t *testing.T) {
+	other := release{build: "other", refusesFrom: 1, value: "contested"}
+	n := newLocalNode(t, other.program())
+	entries := increments(1, 3)
+	entries[0].Value, entries[1].Value = disputed, []byte(other.value)
+	r := n.replica(1)
+	n.must(r.log.Append(datanode.Position{}, entries))
+	r.history.Put(&datanodepb.Outcomes{LastSequence: 3}, r.LogEnd())
+	for _, next := range []release{other, strict} {
+		n.program = next.program()
+		n.restart()
+		r = n.replica(1)
+		n.must(n.storage.saveStates(t.Context()))
+	}
+	n.wantCounts(r, counters{"k": 3})
 }
 
 // No replica has recorded the outcome of the last write, but its entry names the build.

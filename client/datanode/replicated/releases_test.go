@@ -1,6 +1,7 @@
 package replicated
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,8 +27,9 @@ var disputed = []byte("disputed")
 type release struct {
 	build    string
 	versions datanode.DataVersions
-	// refusesFrom is the first data version in which it refuses the value disputed, or 0.
+	// refusesFrom is the first data version in which it refuses value, or 0. The default is disputed.
 	refusesFrom uint32
+	value       string
 	// unreadable makes Restore fail.
 	unreadable bool
 }
@@ -41,11 +43,17 @@ var (
 )
 
 func (r release) check(value []byte, version uint32) error {
-	if r.refusesFrom != 0 && version >= r.refusesFrom && string(value) == string(disputed) {
+	if r.refusesFrom != 0 && version >= r.refusesFrom && string(value) == cmp.Or(r.value, string(disputed)) {
 		return fmt.Errorf("%s refuses it", r.build)
 	}
 	return nil
 }
+
+func (r release) newMachine(datanode.ReplicaInfo) *releaseMachine {
+	return &releaseMachine{counters: counters{}, release: r, version: 1}
+}
+
+func (r release) program() program { return memoryProgram(1<<20, r.newMachine) }
 
 // releaseMachine is counters with the rules of a release. Its snapshots begin with their version.
 type releaseMachine struct {
@@ -124,12 +132,9 @@ func (c *releaseCluster) runNode(ctx context.Context, cfg Config) error {
 	r := c.releases[cfg.ID-1]
 	cfg.Build, cfg.DataVersions = r.build, r.versions
 	cfg.SnapshotBytes, cfg.LogBytes = 0, 0 // the log keeps the writes of a test
-	newMachine := func(datanode.ReplicaInfo) *releaseMachine {
-		return &releaseMachine{counters: counters{}, release: r, version: 1}
-	}
 	switch c.kind {
 	case memoryKind:
-		return Run(ctx, cfg, newMachine)
+		return Run(ctx, cfg, r.newMachine)
 	case sharedKind:
 		store := storetest.Intercept(&c.store, func(context.Context, storetest.Call) error {
 			if c.nodes[cfg.ID-1].crashed.Load() {
@@ -137,7 +142,7 @@ func (c *releaseCluster) runNode(ctx context.Context, cfg Config) error {
 			}
 			return nil
 		})
-		return RunShared(ctx, cfg, store, newMachine)
+		return RunShared(ctx, cfg, store, r.newMachine)
 	}
 	return RunEngine(ctx, cfg, func(dir string) (releaseEngine, error) {
 		e, err := openFileEngine(dir, c.nodes[cfg.ID-1])

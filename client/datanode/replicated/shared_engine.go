@@ -86,7 +86,7 @@ func (r *sharedRegion) restore(snapshot io.Reader) error {
 	return decodeSnapshot(snapshot, func(header *datanodepb.SnapshotHeader, data *bufio.Reader) error {
 		r.machine, r.progress = r.engine.emptyMachine(r.info, false), progressOf(header)
 		r.unreplayed, r.failure = nil, nil
-		r.checkpointSeq.Store(header.GetSequence())
+		r.noteCheckpoint(header)
 		raise(&r.engine.dataVersion, uint64(r.progress.version))
 		if err := r.machine.restore(header, data); err != nil {
 			return err

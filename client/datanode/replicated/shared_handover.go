@@ -68,12 +68,12 @@ func awaitHandover(ctx context.Context, ready <-chan struct{}) {
 }
 
 // saveForNextOwner records the last outcomes. It also stores a checkpoint if the datanode stops, or
-// if that is cheap and the next owner may have other rules. It signals ready when that owner may go
-// on.
+// if that is cheap and the next owner may be unable to apply the log. It signals ready when that
+// owner may go on.
 func (r *sharedRegion) saveForNextOwner(ready chan<- struct{}) {
 	defer signal(ready)
 	ctx, stopping := r.storing, r.engine.stopBegan.Err() != nil
-	var unsaved bool
+	var unsaved, mayBeNeeded bool
 	err := r.withTurn(ctx, func() error {
 		if stopping && r.needsVersionEntry() {
 			if err := r.store(ctx, []*datanodepb.Entry{r.emptyEntry()}); err != nil {
@@ -81,9 +81,10 @@ func (r *sharedRegion) saveForNextOwner(ready chan<- struct{}) {
 			}
 		}
 		unsaved = r.progress.applied.Seq > r.checkpointSeq.Load()
+		mayBeNeeded = !r.engine.build.versions.IsDeclared() || uint64(r.progress.version) > r.checkpointVersion.Load()
 		return r.recordOutcomes(ctx)
 	})
-	awaited := !r.engine.build.versions.IsDeclared() && r.log.Bytes() <= maxAwaitedBytes
+	awaited := mayBeNeeded && r.log.Bytes() <= maxAwaitedBytes
 	if !awaited {
 		signal(ready)
 	}

@@ -42,8 +42,8 @@ type sharedRegion struct {
 	// turn is held from an append until it is applied, and during a snapshot.
 	turn chan struct{}
 	work sync.WaitGroup
-	// checkpointSeq is the last entry of the last checkpoint.
-	checkpointSeq atomic.Uint64
+	// checkpointSeq and checkpointVersion are the last entry and the data version of the last checkpoint.
+	checkpointSeq, checkpointVersion atomic.Uint64
 
 	// The turn guards the fields up to mu. unreplayed is the last batch that an opening has read.
 	unreplayed *datanodepb.AppendRequest
@@ -285,15 +285,14 @@ func (r *sharedRegion) checkpoint(ctx context.Context) error {
 	}
 	defer r.engine.snapshotMemory.Release(weight)
 	var snapshot *objectlog.Snapshot
-	var seq uint64
+	var header *datanodepb.SnapshotHeader
 	err := r.withTurn(ctx, func() (err error) {
 		// The state must be the same for every owner, because a late checkpoint still counts.
 		if err := r.recordOutcomes(r.storing); err != nil {
 			return err
 		}
-		header := r.machine.describe(r.progress.freeze().header())
+		header = r.machine.describe(r.progress.freeze().header())
 		snapshot, err = r.log.Snapshot(func(w io.Writer) error { return encodeSnapshot(w, header, r.machine.writeTo) })
-		seq = header.GetSequence()
 		return err
 	})
 	if err != nil {
@@ -302,6 +301,11 @@ func (r *sharedRegion) checkpoint(ctx context.Context) error {
 	if err := r.log.Checkpoint(ctx, snapshot); err != nil {
 		return err
 	}
-	raise(&r.checkpointSeq, seq)
+	r.noteCheckpoint(header)
 	return nil
+}
+
+func (r *sharedRegion) noteCheckpoint(header *datanodepb.SnapshotHeader) {
+	raise(&r.checkpointSeq, header.GetSequence())
+	raise(&r.checkpointVersion, uint64(header.GetDataVersion()))
 }

@@ -84,6 +84,9 @@ func (s *storage) saveStates(ctx context.Context) error {
 	return errors.Join(err, s.checkpoint(unsaved...))
 }
 
+// hasUnsavedState is also true for a blocked replica. Its log may have writes of two builds, each of
+// which can only go on where the other has stopped.
 func (r *replica) hasUnsavedState() bool {
-	return r.blocked.Load() == nil && r.applied().Seq > r.checkpointSeq.Load()
+	b := r.blocked.Load()
+	return (b == nil || !b.spoiled) && r.applied().Seq > r.checkpointSeq.Load()
 }

@@ -128,6 +128,9 @@ func checksumOf(e *datanodepb.Entry, seq uint64, scratch []byte) uint32 {
 			scratch = fmt.Appendf(scratch, " %d %d %s", c.GetId(), c.GetType(), c.GetName())
 		}
 	}
+	if version := e.GetDataVersion(); version > 1 { // so release 0.4.0 refuses the entry
+		scratch = binary.AppendUvarint(scratch, uint64(version))
+	}
 	scratch = append(append(scratch, e.GetKey()...), e.GetWriteId()...)
 	return cmp.Or(crc32.Update(crc32.Checksum(scratch, castagnoli), castagnoli, e.GetValue()), 1)
 }

@@ -1,0 +1,20 @@
+package main
+
+// outcomeChecks are the rules by which a write of the kit has one outcome under all releases.
+var outcomeChecks = []safetyCheck{
+	outcomeCheck("a refused write is skipped", "progress.go", "TestRefusedWriteStaysWithoutEffect",
+		", Refusal: f.recordedRefusal(seq)}", "}"),
+	outcomeCheck("the refusal of an applied write blocks a replica", "referee.go", "TestCanaryNeitherStopsItsRegionNorCopiesItAgainAndAgain",
+		"case f.build == nil, seq <= f.acceptThrough,", "case true, seq <= f.acceptThrough,"),
+	outcomeCheck("a build refuses no unrecorded write of another build", "referee.go", "TestPowerFailureLosesNoAcknowledgedWrite",
+		"case f.isUnchecked(e), e.GetOutcomeIsConfirmed():", "case true:"),
+	outcomeCheck("followers of other builds record an outcome before a client sees it", "outcome.go", "TestFailoverToAnotherBuildKeepsEachOutcome",
+		"if needed <= r.confirmed.Load() {", "if true || needed <= r.confirmed.Load() {"),
+	outcomeCheck("an engine's position is set back after a refusal", "disk.go", "TestStricterReleaseAfterACrashWaitsForTheOldOne",
+		"\treturn b.engine.sync()\n}\n\nfunc (b *diskBackend) query", "\treturn nil\n}\n\nfunc (b *diskBackend) query"),
+}
+
+func outcomeCheck(rule, file, test, original, mutated string) safetyCheck {
+	const pkg = "client/datanode/replicated"
+	return safetyCheck{name: "outcomes: " + rule, module: ".", file: pkg + "/" + file, pkg: "./" + pkg, test: test, original: original, mutated: mutated}
+}
