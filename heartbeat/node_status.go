@@ -5,6 +5,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat/internal/liveness"
+	"github.com/metasrv/metasrv/heartbeat/internal/registry"
 	"github.com/metasrv/metasrv/heartbeat/internal/reports"
 	"github.com/metasrv/metasrv/internal/nodehealth"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
@@ -19,6 +20,11 @@ type NodeStatus struct {
 	Record *storagepb.NodeRecord
 	Role   metasrvpb.NodeRole
 	State  metasrvpb.NodeState
+	// CohortVersion is the data version of a datanode's cohort, and DataVersions is the range that
+	// its program supports. If LacksDataVersion is true, the node must get no replica.
+	CohortVersion    uint32
+	DataVersions     *metasrvpb.DataVersionRange
+	LacksDataVersion bool
 	// Heard is true if a heartbeat has arrived in this term. Otherwise the fields below are zero.
 	Heard bool
 	// Reported is true if one of these heartbeats had a valid report.
@@ -44,6 +50,8 @@ type NodeStatus struct {
 	// Replicas is the number of replicas that the node reports.
 	Replicas  int
 	Anomalies Anomalies
+	// StoredDataVersion is the highest data version in these replicas, or 0.
+	StoredDataVersion uint32
 	// Group is the node's report about its group.
 	Group GroupReport
 	// Unreached is when a client last reported that it could not reach the node. It is zero if that
@@ -77,8 +85,10 @@ func (t *Tracker) Nodes(v state.View, now time.Time) ([]NodeStatus, error) {
 		return nil, err
 	}
 	statuses := make([]NodeStatus, len(records))
+	hasCohorts := registry.AnyCohort(v)
 	for i, record := range records {
 		t.fillStatus(&statuses[i], record, now)
+		statuses[i].addDataVersion(v, hasCohorts)
 	}
 	return statuses, nil
 }
@@ -91,6 +101,7 @@ func (t *Tracker) Node(v state.View, id metasrv.NodeID, now time.Time) (NodeStat
 	}
 	var status NodeStatus
 	t.fillStatus(&status, record, now)
+	status.addDataVersion(v, registry.AnyCohort(v))
 	return status, nil
 }
 
@@ -117,6 +128,8 @@ func (t *Tracker) fillStatus(s *NodeStatus, record *storagepb.NodeRecord, now ti
 	s.ReadLoad = ns.Reports.Load.ReadLoad
 	s.Period, s.loadTime = ns.Reports.Load.Period, ns.Reports.Load.Now()
 	s.Replicas = len(ns.Reports.Replicas)
+	s.DataVersions = ns.Reports.DataVersions.Supported
+	s.StoredDataVersion = ns.Reports.DataVersions.Stored
 	s.Anomalies = ns.Reports.Anomalies
 	s.ClockOffset = ns.Reports.ClockOffset()
 	s.Group = ns.Group.GroupReport

@@ -25,10 +25,9 @@ const (
 	GroupPrefix             = registry.GroupPrefix
 )
 
-// NewApplier returns the state machine handlers for the node and group commands. CHANGE_GROUP
-// returns a ChangeGroupResult, and FORGET_NODES a ForgetNodesResult. CONFIRM_ADDRESSES and
-// STORE_WATERMARKS return nothing, and ASSIGN_NODE_ID an AssignNodeIdResult. The other commands
-// return a RegisterNodeResult.
+// NewApplier returns the state machine handlers for the node, group and cohort commands.
+// REGISTER_NODE and SET_NODE_STATE return a RegisterNodeResult. CONFIRM_ADDRESSES, STORE_WATERMARKS
+// and RAISE_DATA_VERSION return nothing. Each other command has a result message of its own.
 func NewApplier() state.Applier { return registry.NewApplier() }
 
 // HasUnannouncedAddress reports whether the node's current address may not have been propagated to

@@ -172,6 +172,7 @@ func (s *Session) newResponse(b nodes.HeartbeatSummary) *metasrvpb.HeartbeatResp
 		CopyBytesPerSecond:  s.cfg.Tracker.CopyLimit(s.NodeID()),
 		HandingOver:         b.Stopping && s.cfg.Tracker.stops.mustWait(s.NodeID()),
 		ProtocolError:       s.mistake,
+		DataVersion:         s.dataVersion(),
 	}
 	if b.HasDigest {
 		resp.Digest = &b.Digest

@@ -15,8 +15,21 @@ func goldenDataVersions(g *goldenLog) {
 			},
 		})
 	}
+	raise := func(version uint32, isStored bool) *storagepb.Command {
+		return cmd(storagepb.CommandKind_COMMAND_KIND_RAISE_DATA_VERSION, &storagepb.RaiseDataVersion{Program: "queue", DataVersion: version, IsStored: isStored})
+	}
+	hold := func(version uint32, release bool) *storagepb.Command {
+		return cmd(storagepb.CommandKind_COMMAND_KIND_HOLD_DATA_VERSION, &storagepb.HoldDataVersion{Program: "queue", DataVersion: version, Release: release})
+	}
 	g.add(
 		register(3, 1), // refused
 		register(1, 3),
+		hold(2, false),
+		raise(3, false), // refused: held
+		raise(2, false),
+		hold(1, false), // refused
+		hold(0, true),
+		raise(4, false), // refused: node 60
+		raise(4, true),
 	)
 }

@@ -44,6 +44,7 @@ var recordKinds = []recordKind{
 	{prefix: "audit/refused/"},
 	{prefix: "audit/source/"},
 	{prefix: "catalog/"},
+	{prefix: "cohort/"},
 	{prefix: "config/", constant: without(func(c *storagepb.ClusterConfig) { c.LongestLeaseMs = 0 })},
 	{prefix: "decision/end/", constant: without(func(d *metasrvpb.Decision) {
 		if strings.Contains(d.Note, endedByRestore) {

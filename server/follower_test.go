@@ -55,6 +55,7 @@ var stateReads = []string{
 }
 
 var heardReads = []string{
+	metasrvpb.Cluster_GetDataVersions_FullMethodName,
 	metasrvpb.Cluster_GetConfig_FullMethodName,
 	metasrvpb.Cluster_ListNodes_FullMethodName,
 	metasrvpb.Cluster_GetNode_FullMethodName,

@@ -36,6 +36,10 @@ func ObjectOf(method string, req any) string {
 		return describeStop(r.GetNodeIds(), r.GetMemberIds()) + " for " + durationText(r.GetDurationMs()) + ", holder " + r.GetHolder()
 	case *metasrvpb.ReleaseStopRequest:
 		return describeStop(r.GetNodeIds(), r.GetMemberIds()) + suffixIf(r.GetHolder() != "", "holder "+r.GetHolder())
+	case *metasrvpb.HoldDataVersionRequest:
+		return describeCohort(r.GetSharedStoreId(), r.GetProgram()) + suffixIf(r.GetDataVersion() != 0, fmt.Sprint("at version ", r.GetDataVersion()))
+	case *metasrvpb.ReleaseDataVersionRequest:
+		return describeCohort(r.GetSharedStoreId(), r.GetProgram())
 	case *metasrvpb.ConfigureSchedulerRequest:
 		return describeSchedulerChange(r)
 	case *metasrvpb.ReviewDecisionRequest:
@@ -279,4 +283,8 @@ func describeStop(nodes []uint64, members []string) string {
 		named = append(named, "member "+id)
 	}
 	return "stop of " + strings.Join(named, ", ")
+}
+
+func describeCohort(store uint64, program string) string {
+	return fmt.Sprintf("cohort of store %d and program %s", store, keyText([]byte(program)))
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/checkcmd"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/configcmd"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/dataversioncmd"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/debugcmd"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/decisioncmd"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/eventscmd"
@@ -42,7 +43,8 @@ func run(ctx context.Context, env *ctl.Env, args []string, getenv func(string) s
 func rootCommand(env *ctl.Env, getenv func(string) string) *cobra.Command {
 	return rootcmd.New(env, getenv,
 		rootcmd.NewTopic("Health and Diagnosis", statuscmd.New(env), eventscmd.New(env), topcmd.New(env), hashcmd.New(env), debugcmd.New(env, run)),
-		rootcmd.NewTopic("Cluster", membercmd.New(env), nodecmd.New(env), nodecmd.NewGroup(env), configcmd.New(env), configcmd.NewMaintenance(env)),
+		rootcmd.NewTopic("Cluster", membercmd.New(env), nodecmd.New(env), nodecmd.NewGroup(env), configcmd.New(env), configcmd.NewMaintenance(env),
+			dataversioncmd.New(env)),
 		rootcmd.NewTopic("Tables and Regions", catalogcmd.New(env), catalogcmd.NewSchema(env), tablecmd.New(env), regioncmd.New(env)),
 		rootcmd.NewTopic("Scheduling", schedulercmd.New(env), decisioncmd.New(env, getenv), procedurecmd.New(env)),
 		rootcmd.NewTopic("Backup and Restore", backupcmd.New(env), backupcmd.NewSnapshot(env), quarantinecmd.New(env)),

@@ -39,6 +39,7 @@ func TestMain(m *testing.M) {
 //	real-member     starts a real member with one datanode, and sets METACTL_ENDPOINTS
 //	create NAME     creates a table on the real member
 //	upgrade-node    lets the datanode of the real member alter its tables
+//	new-program ID  starts a datanode that supports the data versions 1 and 2
 //	hold NAME…      takes locks on the real member
 //	cluster STATE   starts three fake members, and sets METACTL_ENDPOINTS to their addresses
 //	lose m2         ends a member, whose port then refuses connections
@@ -73,6 +74,7 @@ func TestTranscripts(t *testing.T) {
 			"real-member":  scriptCommand((*scriptEnv).startRealMember),
 			"create":       scriptCommand((*scriptEnv).create),
 			"upgrade-node": scriptCommand((*scriptEnv).upgradeNode),
+			"new-program":  scriptCommand((*scriptEnv).startNewProgram),
 			"hold":         scriptCommand((*scriptEnv).hold),
 		},
 	})

@@ -134,6 +134,7 @@ var commandLines = map[string][]string{
 	"member ok-to-stop": {"m4"}, "node ok-to-stop": {"1", "--reserve", "1m"},
 	"snapshot save": nil, "snapshot inspect": nil, "snapshot verify": nil,
 	"backup list": nil, "backup verify": nil, "backup restore": nil,
+	"data-version show": {}, "data-version hold": {}, "data-version release": {},
 	"quarantine show": {}, "quarantine end": {"1"},
 	"maintenance on": {"why"}, "maintenance off": {}, "maintenance status": {},
 	"token create": {"--role", "admin", "--name", "a"}, "token list": {}, "token confirm": {}, "auth status": {}, "auth require": {}, "token revoke": {"a"},

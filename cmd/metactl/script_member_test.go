@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -81,9 +82,7 @@ func (s *scriptEnv) create(ts *testscript.TestScript, _ bool, args []string) {
 // its replicas, but can't create more.
 func (s *scriptEnv) upgradeNode(ts *testscript.TestScript, _ bool, _ []string) {
 	s.node.Stop()
-	registered := make(chan struct{})
-	announce := sync.OnceFunc(func() { close(registered) })
-	task := client.NewHeartbeatTask(s.client, client.HeartbeatConfig{
+	s.startHeartbeats(ts, client.HeartbeatConfig{
 		Keeper: client.NewRegionKeeper(),
 		Peer:   &metasrvpb.Peer{Id: 1, Addr: "127.0.0.1:10001"},
 		NodeInfo: &metasrvpb.NodeInfo{
@@ -96,8 +95,35 @@ func (s *scriptEnv) upgradeNode(ts *testscript.TestScript, _ bool, _ []string) {
 			}
 			return report, nil
 		},
-		OnRegistered: func(uint64) { announce() },
 	})
+}
+
+// startNewProgram starts a datanode that supports the data versions 1 and 2. It first waits until
+// the new cluster has the version that records them.
+func (s *scriptEnv) startNewProgram(ts *testscript.TestScript, _ bool, args []string) {
+	for {
+		resp, err := s.client.Cluster().GetDataVersions(s.t.Context(), &metasrvpb.GetDataVersionsRequest{})
+		ts.Check(err)
+		if resp.Paused == "" {
+			break
+		}
+		time.Sleep(10 * time.Millisecond)
+	}
+	id, err := strconv.ParseUint(args[0], 10, 64)
+	ts.Check(err)
+	s.startHeartbeats(ts, client.HeartbeatConfig{
+		Peer:     &metasrvpb.Peer{Id: id, Addr: "127.0.0.1:1000" + args[0]},
+		NodeInfo: &metasrvpb.NodeInfo{Build: "v2/0a1b", DataVersions: &metasrvpb.DataVersionRange{Lowest: 1, Highest: 2}},
+		Collect:  func(context.Context) (client.HeartbeatReport, error) { return client.HeartbeatReport{}, nil },
+	})
+}
+
+// startHeartbeats runs a node for the rest of a transcript, and waits until it is registered.
+func (s *scriptEnv) startHeartbeats(ts *testscript.TestScript, cfg client.HeartbeatConfig) {
+	registered := make(chan struct{})
+	announce := sync.OnceFunc(func() { close(registered) })
+	cfg.OnRegistered = func(uint64) { announce() }
+	task := client.NewHeartbeatTask(s.client, cfg)
 	ctx, cancel := context.WithCancelCause(s.t.Context())
 	var running sync.WaitGroup
 	running.Go(func() { cancel(task.Run(ctx)) })

@@ -26,14 +26,13 @@ const (
 	AbilitiesMinVersion = 4
 	// SharedStorageMinVersion is the command version that introduced shared stores.
 	SharedStorageMinVersion = 5
-	// programMinVersion is the command version that introduced builds and data versions.
-	programMinVersion = 6
+	// DataVersionsMinVersion is the command version that introduced builds and data versions.
+	DataVersionsMinVersion = 6
 )
 
-// NewApplier returns the state machine handlers for the node and group commands. CHANGE_GROUP
-// returns a ChangeGroupResult, and FORGET_NODES a ForgetNodesResult. CONFIRM_ADDRESSES and
-// STORE_WATERMARKS return nothing, and ASSIGN_NODE_ID an AssignNodeIdResult. The other commands
-// return a RegisterNodeResult.
+// NewApplier returns the state machine handlers for the node, group and cohort commands.
+// REGISTER_NODE and SET_NODE_STATE return a RegisterNodeResult. CONFIRM_ADDRESSES, STORE_WATERMARKS
+// and RAISE_DATA_VERSION return nothing. Each other command has a result message of its own.
 func NewApplier() state.Applier {
 	return state.NewApplier(
 		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE, registerNode),
@@ -49,6 +48,8 @@ func NewApplier() state.Applier {
 		state.On(storagepb.CommandKind_COMMAND_KIND_CONFIRM_ADDRESSES, confirmAddresses).Since(AddressStateMinVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_STORE_WATERMARKS, storeWatermarks).Since(WatermarksMinVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_ASSIGN_NODE_ID, assignNodeID).Since(assignedIDsMinVersion),
+		state.On(storagepb.CommandKind_COMMAND_KIND_RAISE_DATA_VERSION, raiseDataVersion).Since(DataVersionsMinVersion),
+		state.On(storagepb.CommandKind_COMMAND_KIND_HOLD_DATA_VERSION, holdDataVersion).Since(DataVersionsMinVersion),
 	)
 }
 
@@ -57,7 +58,7 @@ func NewApplier() state.Applier {
 func minVersionFor(info *metasrvpb.NodeInfo) uint32 {
 	switch {
 	case info.GetBuild() != "", info.GetDataVersions() != nil:
-		return programMinVersion
+		return DataVersionsMinVersion
 	case info.GetSharedStoreId() != 0, info.GetSharedStoreLocation() != "":
 		return SharedStorageMinVersion
 	case info.GetEphemeral():
@@ -80,7 +81,7 @@ func InfoForVersion(info *metasrvpb.NodeInfo, version uint32) *metasrvpb.NodeInf
 		return info
 	}
 	info = proto.CloneOf(info)
-	if version < programMinVersion {
+	if version < DataVersionsMinVersion {
 		info.Build = ""
 		info.DataVersions = nil
 	}

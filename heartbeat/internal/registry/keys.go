@@ -23,6 +23,9 @@ const (
 	// GroupPrefix is the prefix of the keys of group records. A group name follows.
 	GroupPrefix      = "group/"
 	groupKeyRangeEnd = "group0"
+	// CohortPrefix is the prefix of the keys of cohort records. A store id and a program follow.
+	CohortPrefix      = "cohort/"
+	cohortKeyRangeEnd = "cohort0"
 )
 
 // NodeKey returns the key of a node's record.
@@ -35,3 +38,5 @@ func removedNodeKey(id metasrv.NodeID) string { return state.IDKey(removedNodePr
 func watermarksKey(id metasrv.NodeID) string { return state.IDKey(watermarksPrefix, uint64(id)) }
 
 func groupKey(name string) string { return GroupPrefix + name }
+
+func cohortKey(c Cohort) string { return state.IDKey(CohortPrefix, uint64(c.Store)) + "/" + c.Program }

@@ -40,6 +40,7 @@ const (
 	infoKeepsLeasesField   = 20 // of NodeInfo
 	infoGroupField         = 21 // of NodeInfo
 	infoSharedStoreField   = 24 // of NodeInfo
+	infoDataVersionsField  = 27 // of NodeInfo
 )
 
 // Address extracts the node's address from an encoded NodeRecord, without decoding the rest. It

@@ -34,6 +34,8 @@ type Node struct {
 	SchemaErrors map[metasrv.RegionID]string
 	// reportsLogs is true if the process must report its logs, because it writes without a lease.
 	reportsLogs bool
+	// DataVersions has the supported and the stored data versions.
+	DataVersions DataVersions
 
 	Anomalies Anomalies
 	Load      Load
@@ -45,6 +47,7 @@ type Node struct {
 func (n *Node) BeginProcess() {
 	n.Load.lastReport, n.Load.periodEnd, n.Load.Period = time.Time{}, 0, 0
 	n.Load.Stat, n.Load.Rates = nil, Rates{}
+	n.DataVersions = DataVersions{}
 	n.Replicas, n.Digest = nil, 0
 	n.Unlisted, n.Damaged, n.Fills = nil, nil, nil
 	n.Program = nodehealth.Program{}
@@ -175,6 +178,7 @@ func (n *Node) recordSchemaErrors(stats []*metasrvpb.RegionStat, full bool) {
 // RecordDetails stores the clock, the fills and the table descriptions of req. The stats of req
 // must be recorded first.
 func (n *Node) RecordDetails(req *metasrvpb.HeartbeatRequest, now time.Time, hasStats bool) {
+	n.DataVersions.record(req)
 	n.clock.record(req, now)
 	n.reportsLogs = req.GetLeaseFreeWrites()
 	n.recordFills(req.GetFills(), hasStats)

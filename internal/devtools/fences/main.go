@@ -219,7 +219,7 @@ var safetyChecks = slices.Concat([]safetyCheck{
 		module: ".", file: "client/datanode/instruct.go", pkg: "./client/datanode", test: "TestLateDrop",
 		original: "case uint64(s.ID) != replica:", mutated: "case false:",
 	},
-}, schemaChecks, restoreChecks, deletionChecks, sharedChecks, objectLogChecks, sharedNodeChecks, outcomeChecks)
+}, schemaChecks, restoreChecks, dataVersionChecks, deletionChecks, sharedChecks, objectLogChecks, sharedNodeChecks, outcomeChecks)
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)

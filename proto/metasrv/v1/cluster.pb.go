@@ -4975,7 +4975,7 @@ var File_metasrv_v1_cluster_proto protoreflect.FileDescriptor
 const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x18metasrv/v1/cluster.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/backup.proto\x1a\x16metasrv/v1/event.proto\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x15metasrv/v1/load.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x1ametasrv/v1/procedure.proto\x1a\x19metasrv/v1/recovery.proto\x1a\x15metasrv/v1/stop.proto\x1a\x16metasrv/v1/table.proto\x1a\x1cmetasrv/v1/table_stats.proto\x1a\x1dmetasrv/v1/verification.proto\"B\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/backup.proto\x1a\x17metasrv/v1/cohort.proto\x1a\x16metasrv/v1/event.proto\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x15metasrv/v1/load.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x1ametasrv/v1/procedure.proto\x1a\x19metasrv/v1/recovery.proto\x1a\x15metasrv/v1/stop.proto\x1a\x16metasrv/v1/table.proto\x1a\x1cmetasrv/v1/table_stats.proto\x1a\x1dmetasrv/v1/verification.proto\"B\n" +
 	"\rStatusRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xe8\b\n" +
 	"\x0eStatusResponse\x122\n" +
@@ -5403,7 +5403,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x14REGION_STEP_FIX_NODE\x10\n" +
 	"\x12 \n" +
 	"\x1cREGION_STEP_START_STORE_NODE\x10\v\x12\x19\n" +
-	"\x15REGION_STEP_FIX_STORE\x10\f2\xea%\n" +
+	"\x15REGION_STEP_FIX_STORE\x10\f2\x86)\n" +
 	"\aCluster\x12_\n" +
 	"\x06Status\x12\x19.metasrv.v1.StatusRequest\x1a\x1a.metasrv.v1.StatusResponse\"\x1e\x92\x87$\x1a\b\x04\x10\x05\x18\x01 \x01(\x02J\x0eGET /v1/status\x12o\n" +
 	"\vListMembers\x12\x1e.metasrv.v1.ListMembersRequest\x1a\x1f.metasrv.v1.ListMembersResponse\"\x1f\x92\x87$\x1b\b\x03\x10\x05\x18\x01 \x01(\x02J\x0fGET /v1/members\x12e\n" +
@@ -5430,7 +5430,10 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\tCheckStop\x12\x1c.metasrv.v1.CheckStopRequest\x1a\x1d.metasrv.v1.CheckStopResponse\" \x92\x87$\x1c\b\x01\x10\x05\x18\x01 \x01J\x12GET /v1/ok-to-stop\x12q\n" +
 	"\vReserveStop\x12\x1e.metasrv.v1.ReserveStopRequest\x1a\x1f.metasrv.v1.ReserveStopResponse\"!\x92\x87$\x1d\b\x01\x10\x02\x18\x03 \x03J\x13POST /v1/ok-to-stop\x12s\n" +
 	"\vReleaseStop\x12\x1e.metasrv.v1.ReleaseStopRequest\x1a\x1f.metasrv.v1.ReleaseStopResponse\"#\x92\x87$\x1f\b\x01\x10\x02\x18\x03 \x02J\x15DELETE /v1/ok-to-stop\x12\x8e\x01\n" +
-	"\vUndrainNode\x12\x1e.metasrv.v1.UndrainNodeRequest\x1a\x1f.metasrv.v1.UndrainNodeResponse\">\x92\x87$:\b\x01\x10\x02\x18\x03 \x022\x0enode {node_id}J POST /v1/nodes/{node_id}/undrain\x12f\n" +
+	"\vUndrainNode\x12\x1e.metasrv.v1.UndrainNodeRequest\x1a\x1f.metasrv.v1.UndrainNodeResponse\">\x92\x87$:\b\x01\x10\x02\x18\x03 \x022\x0enode {node_id}J POST /v1/nodes/{node_id}/undrain\x12\x7f\n" +
+	"\x0fGetDataVersions\x12\".metasrv.v1.GetDataVersionsRequest\x1a#.metasrv.v1.GetDataVersionsResponse\"#\x92\x87$\x1f\b\x03\x10\x05\x18\x01 \x01J\x15GET /v1/data-versions\x12\x85\x01\n" +
+	"\x0fHoldDataVersion\x12\".metasrv.v1.HoldDataVersionRequest\x1a#.metasrv.v1.HoldDataVersionResponse\")\x92\x87$%\b\x01\x10\x02\x18\x03 \x02J\x1bPOST /v1/data-versions/hold\x12\x90\x01\n" +
+	"\x12ReleaseDataVersion\x12%.metasrv.v1.ReleaseDataVersionRequest\x1a&.metasrv.v1.ReleaseDataVersionResponse\"+\x92\x87$'\b\x01\x10\x02\x18\x03 \x02J\x1dDELETE /v1/data-versions/hold\x12f\n" +
 	"\tGetConfig\x12\x1c.metasrv.v1.GetConfigRequest\x1a\x1d.metasrv.v1.GetConfigResponse\"\x1c\x92\x87$\x18\b\x02\x10\x05\x18\x01 \x01J\x0eGET /v1/config\x12\xb7\x01\n" +
 	"\tConfigure\x12\x1c.metasrv.v1.ConfigureRequest\x1a\x1d.metasrv.v1.ConfigureResponse\"m\x92\x87$i\b\x01\x10\x02\x18\x03 \x02J\x0fPOST /v1/configJ&POST /v1/maintenance?begin_maintenanceJ&DELETE /v1/maintenance?end_maintenance\x12i\n" +
 	"\n" +
@@ -5461,116 +5464,122 @@ func file_metasrv_v1_cluster_proto_rawDescGZIP() []byte {
 var file_metasrv_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
 var file_metasrv_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
 var file_metasrv_v1_cluster_proto_goTypes = []any{
-	(ProblemSeverity)(0),              // 0: metasrv.v1.ProblemSeverity
-	(NodeState)(0),                    // 1: metasrv.v1.NodeState
-	(NodeDrain)(0),                    // 2: metasrv.v1.NodeDrain
-	(RegionStep)(0),                   // 3: metasrv.v1.RegionStep
-	(*StatusRequest)(nil),             // 4: metasrv.v1.StatusRequest
-	(*StatusResponse)(nil),            // 5: metasrv.v1.StatusResponse
-	(*SecuritySettings)(nil),          // 6: metasrv.v1.SecuritySettings
-	(*Problem)(nil),                   // 7: metasrv.v1.Problem
-	(*ProblemSubject)(nil),            // 8: metasrv.v1.ProblemSubject
-	(*FixStep)(nil),                   // 9: metasrv.v1.FixStep
-	(*JoinWait)(nil),                  // 10: metasrv.v1.JoinWait
-	(*GetHealthRequest)(nil),          // 11: metasrv.v1.GetHealthRequest
-	(*GetHealthResponse)(nil),         // 12: metasrv.v1.GetHealthResponse
-	(*ListMembersRequest)(nil),        // 13: metasrv.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),       // 14: metasrv.v1.ListMembersResponse
-	(*Node)(nil),                      // 15: metasrv.v1.Node
-	(*ListNodesRequest)(nil),          // 16: metasrv.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),         // 17: metasrv.v1.ListNodesResponse
-	(*GetNodeRequest)(nil),            // 18: metasrv.v1.GetNodeRequest
-	(*GetNodeResponse)(nil),           // 19: metasrv.v1.GetNodeResponse
-	(*Replica)(nil),                   // 20: metasrv.v1.Replica
-	(*RegionInfo)(nil),                // 21: metasrv.v1.RegionInfo
-	(*ListRegionsRequest)(nil),        // 22: metasrv.v1.ListRegionsRequest
-	(*ListRegionsResponse)(nil),       // 23: metasrv.v1.ListRegionsResponse
-	(*GetRegionRequest)(nil),          // 24: metasrv.v1.GetRegionRequest
-	(*GetRegionResponse)(nil),         // 25: metasrv.v1.GetRegionResponse
-	(*StatsRequest)(nil),              // 26: metasrv.v1.StatsRequest
-	(*StatsResponse)(nil),             // 27: metasrv.v1.StatsResponse
-	(*RepairProgress)(nil),            // 28: metasrv.v1.RepairProgress
-	(*RegionRemedy)(nil),              // 29: metasrv.v1.RegionRemedy
-	(*NameSample)(nil),                // 30: metasrv.v1.NameSample
-	(*OpenSessionRequest)(nil),        // 31: metasrv.v1.OpenSessionRequest
-	(*OpenSessionResponse)(nil),       // 32: metasrv.v1.OpenSessionResponse
-	(*CloseSessionRequest)(nil),       // 33: metasrv.v1.CloseSessionRequest
-	(*CloseSessionResponse)(nil),      // 34: metasrv.v1.CloseSessionResponse
-	(*WatchNodesRequest)(nil),         // 35: metasrv.v1.WatchNodesRequest
-	(*WatchNodesResponse)(nil),        // 36: metasrv.v1.WatchNodesResponse
-	(*NodeEvent)(nil),                 // 37: metasrv.v1.NodeEvent
-	(*ClusterConfig)(nil),             // 38: metasrv.v1.ClusterConfig
-	(*MaintenanceMode)(nil),           // 39: metasrv.v1.MaintenanceMode
-	(*GetConfigRequest)(nil),          // 40: metasrv.v1.GetConfigRequest
-	(*GetConfigResponse)(nil),         // 41: metasrv.v1.GetConfigResponse
-	(*FailoverStatus)(nil),            // 42: metasrv.v1.FailoverStatus
-	(*ConfigureRequest)(nil),          // 43: metasrv.v1.ConfigureRequest
-	(*EndMaintenance)(nil),            // 44: metasrv.v1.EndMaintenance
-	(*ConfigureResponse)(nil),         // 45: metasrv.v1.ConfigureResponse
-	(*ListGroupsRequest)(nil),         // 46: metasrv.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),        // 47: metasrv.v1.ListGroupsResponse
-	(*GroupInfo)(nil),                 // 48: metasrv.v1.GroupInfo
-	(*ElectGroupWriterRequest)(nil),   // 49: metasrv.v1.ElectGroupWriterRequest
-	(*ElectGroupWriterResponse)(nil),  // 50: metasrv.v1.ElectGroupWriterResponse
-	(*GetLoadRequest)(nil),            // 51: metasrv.v1.GetLoadRequest
-	(*GetLoadResponse)(nil),           // 52: metasrv.v1.GetLoadResponse
-	(*LoadRate)(nil),                  // 53: metasrv.v1.LoadRate
-	(*LoadInterval)(nil),              // 54: metasrv.v1.LoadInterval
-	(*LoadForecast)(nil),              // 55: metasrv.v1.LoadForecast
-	(*ListLoadsRequest)(nil),          // 56: metasrv.v1.ListLoadsRequest
-	(*ListLoadsResponse)(nil),         // 57: metasrv.v1.ListLoadsResponse
-	(*RegionLoads)(nil),               // 58: metasrv.v1.RegionLoads
-	(*RequestHeader)(nil),             // 59: metasrv.v1.RequestHeader
-	(*ResponseHeader)(nil),            // 60: metasrv.v1.ResponseHeader
-	(*Member)(nil),                    // 61: metasrv.v1.Member
-	(*Peer)(nil),                      // 62: metasrv.v1.Peer
-	(*NodeInfo)(nil),                  // 63: metasrv.v1.NodeInfo
-	(*NodeStat)(nil),                  // 64: metasrv.v1.NodeStat
-	(*ReplicaStat)(nil),               // 65: metasrv.v1.ReplicaStat
-	(Ability)(0),                      // 66: metasrv.v1.Ability
-	(NodeRole)(0),                     // 67: metasrv.v1.NodeRole
-	(ReplicaRole)(0),                  // 68: metasrv.v1.ReplicaRole
-	(*RegionStat)(nil),                // 69: metasrv.v1.RegionStat
-	(*TableName)(nil),                 // 70: metasrv.v1.TableName
-	(TableState)(0),                   // 71: metasrv.v1.TableState
-	(*Procedure)(nil),                 // 72: metasrv.v1.Procedure
-	(*GroupStatus)(nil),               // 73: metasrv.v1.GroupStatus
-	(*StartProcedureRequest)(nil),     // 74: metasrv.v1.StartProcedureRequest
-	(*TruncateTableRequest)(nil),      // 75: metasrv.v1.TruncateTableRequest
-	(*ConfirmTruncationRequest)(nil),  // 76: metasrv.v1.ConfirmTruncationRequest
-	(*ListEventsRequest)(nil),         // 77: metasrv.v1.ListEventsRequest
-	(*ListProceduresRequest)(nil),     // 78: metasrv.v1.ListProceduresRequest
-	(*GetProcedureRequest)(nil),       // 79: metasrv.v1.GetProcedureRequest
-	(*CancelProcedureRequest)(nil),    // 80: metasrv.v1.CancelProcedureRequest
-	(*RecoverRegionsRequest)(nil),     // 81: metasrv.v1.RecoverRegionsRequest
-	(*VerifyRegionsRequest)(nil),      // 82: metasrv.v1.VerifyRegionsRequest
-	(*CheckVerificationRequest)(nil),  // 83: metasrv.v1.CheckVerificationRequest
-	(*CheckStopRequest)(nil),          // 84: metasrv.v1.CheckStopRequest
-	(*ReserveStopRequest)(nil),        // 85: metasrv.v1.ReserveStopRequest
-	(*ReleaseStopRequest)(nil),        // 86: metasrv.v1.ReleaseStopRequest
-	(*UndrainNodeRequest)(nil),        // 87: metasrv.v1.UndrainNodeRequest
-	(*GetTableStatsRequest)(nil),      // 88: metasrv.v1.GetTableStatsRequest
-	(*GetBackupStatusRequest)(nil),    // 89: metasrv.v1.GetBackupStatusRequest
-	(*GetTopLoadRequest)(nil),         // 90: metasrv.v1.GetTopLoadRequest
-	(*GetHeatMapRequest)(nil),         // 91: metasrv.v1.GetHeatMapRequest
-	(*StartProcedureResponse)(nil),    // 92: metasrv.v1.StartProcedureResponse
-	(*TruncateTableResponse)(nil),     // 93: metasrv.v1.TruncateTableResponse
-	(*ConfirmTruncationResponse)(nil), // 94: metasrv.v1.ConfirmTruncationResponse
-	(*ListEventsResponse)(nil),        // 95: metasrv.v1.ListEventsResponse
-	(*ListProceduresResponse)(nil),    // 96: metasrv.v1.ListProceduresResponse
-	(*GetProcedureResponse)(nil),      // 97: metasrv.v1.GetProcedureResponse
-	(*CancelProcedureResponse)(nil),   // 98: metasrv.v1.CancelProcedureResponse
-	(*RecoverRegionsResponse)(nil),    // 99: metasrv.v1.RecoverRegionsResponse
-	(*VerifyRegionsResponse)(nil),     // 100: metasrv.v1.VerifyRegionsResponse
-	(*CheckVerificationResponse)(nil), // 101: metasrv.v1.CheckVerificationResponse
-	(*CheckStopResponse)(nil),         // 102: metasrv.v1.CheckStopResponse
-	(*ReserveStopResponse)(nil),       // 103: metasrv.v1.ReserveStopResponse
-	(*ReleaseStopResponse)(nil),       // 104: metasrv.v1.ReleaseStopResponse
-	(*UndrainNodeResponse)(nil),       // 105: metasrv.v1.UndrainNodeResponse
-	(*GetTableStatsResponse)(nil),     // 106: metasrv.v1.GetTableStatsResponse
-	(*GetBackupStatusResponse)(nil),   // 107: metasrv.v1.GetBackupStatusResponse
-	(*GetTopLoadResponse)(nil),        // 108: metasrv.v1.GetTopLoadResponse
-	(*GetHeatMapResponse)(nil),        // 109: metasrv.v1.GetHeatMapResponse
+	(ProblemSeverity)(0),               // 0: metasrv.v1.ProblemSeverity
+	(NodeState)(0),                     // 1: metasrv.v1.NodeState
+	(NodeDrain)(0),                     // 2: metasrv.v1.NodeDrain
+	(RegionStep)(0),                    // 3: metasrv.v1.RegionStep
+	(*StatusRequest)(nil),              // 4: metasrv.v1.StatusRequest
+	(*StatusResponse)(nil),             // 5: metasrv.v1.StatusResponse
+	(*SecuritySettings)(nil),           // 6: metasrv.v1.SecuritySettings
+	(*Problem)(nil),                    // 7: metasrv.v1.Problem
+	(*ProblemSubject)(nil),             // 8: metasrv.v1.ProblemSubject
+	(*FixStep)(nil),                    // 9: metasrv.v1.FixStep
+	(*JoinWait)(nil),                   // 10: metasrv.v1.JoinWait
+	(*GetHealthRequest)(nil),           // 11: metasrv.v1.GetHealthRequest
+	(*GetHealthResponse)(nil),          // 12: metasrv.v1.GetHealthResponse
+	(*ListMembersRequest)(nil),         // 13: metasrv.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),        // 14: metasrv.v1.ListMembersResponse
+	(*Node)(nil),                       // 15: metasrv.v1.Node
+	(*ListNodesRequest)(nil),           // 16: metasrv.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),          // 17: metasrv.v1.ListNodesResponse
+	(*GetNodeRequest)(nil),             // 18: metasrv.v1.GetNodeRequest
+	(*GetNodeResponse)(nil),            // 19: metasrv.v1.GetNodeResponse
+	(*Replica)(nil),                    // 20: metasrv.v1.Replica
+	(*RegionInfo)(nil),                 // 21: metasrv.v1.RegionInfo
+	(*ListRegionsRequest)(nil),         // 22: metasrv.v1.ListRegionsRequest
+	(*ListRegionsResponse)(nil),        // 23: metasrv.v1.ListRegionsResponse
+	(*GetRegionRequest)(nil),           // 24: metasrv.v1.GetRegionRequest
+	(*GetRegionResponse)(nil),          // 25: metasrv.v1.GetRegionResponse
+	(*StatsRequest)(nil),               // 26: metasrv.v1.StatsRequest
+	(*StatsResponse)(nil),              // 27: metasrv.v1.StatsResponse
+	(*RepairProgress)(nil),             // 28: metasrv.v1.RepairProgress
+	(*RegionRemedy)(nil),               // 29: metasrv.v1.RegionRemedy
+	(*NameSample)(nil),                 // 30: metasrv.v1.NameSample
+	(*OpenSessionRequest)(nil),         // 31: metasrv.v1.OpenSessionRequest
+	(*OpenSessionResponse)(nil),        // 32: metasrv.v1.OpenSessionResponse
+	(*CloseSessionRequest)(nil),        // 33: metasrv.v1.CloseSessionRequest
+	(*CloseSessionResponse)(nil),       // 34: metasrv.v1.CloseSessionResponse
+	(*WatchNodesRequest)(nil),          // 35: metasrv.v1.WatchNodesRequest
+	(*WatchNodesResponse)(nil),         // 36: metasrv.v1.WatchNodesResponse
+	(*NodeEvent)(nil),                  // 37: metasrv.v1.NodeEvent
+	(*ClusterConfig)(nil),              // 38: metasrv.v1.ClusterConfig
+	(*MaintenanceMode)(nil),            // 39: metasrv.v1.MaintenanceMode
+	(*GetConfigRequest)(nil),           // 40: metasrv.v1.GetConfigRequest
+	(*GetConfigResponse)(nil),          // 41: metasrv.v1.GetConfigResponse
+	(*FailoverStatus)(nil),             // 42: metasrv.v1.FailoverStatus
+	(*ConfigureRequest)(nil),           // 43: metasrv.v1.ConfigureRequest
+	(*EndMaintenance)(nil),             // 44: metasrv.v1.EndMaintenance
+	(*ConfigureResponse)(nil),          // 45: metasrv.v1.ConfigureResponse
+	(*ListGroupsRequest)(nil),          // 46: metasrv.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),         // 47: metasrv.v1.ListGroupsResponse
+	(*GroupInfo)(nil),                  // 48: metasrv.v1.GroupInfo
+	(*ElectGroupWriterRequest)(nil),    // 49: metasrv.v1.ElectGroupWriterRequest
+	(*ElectGroupWriterResponse)(nil),   // 50: metasrv.v1.ElectGroupWriterResponse
+	(*GetLoadRequest)(nil),             // 51: metasrv.v1.GetLoadRequest
+	(*GetLoadResponse)(nil),            // 52: metasrv.v1.GetLoadResponse
+	(*LoadRate)(nil),                   // 53: metasrv.v1.LoadRate
+	(*LoadInterval)(nil),               // 54: metasrv.v1.LoadInterval
+	(*LoadForecast)(nil),               // 55: metasrv.v1.LoadForecast
+	(*ListLoadsRequest)(nil),           // 56: metasrv.v1.ListLoadsRequest
+	(*ListLoadsResponse)(nil),          // 57: metasrv.v1.ListLoadsResponse
+	(*RegionLoads)(nil),                // 58: metasrv.v1.RegionLoads
+	(*RequestHeader)(nil),              // 59: metasrv.v1.RequestHeader
+	(*ResponseHeader)(nil),             // 60: metasrv.v1.ResponseHeader
+	(*Member)(nil),                     // 61: metasrv.v1.Member
+	(*Peer)(nil),                       // 62: metasrv.v1.Peer
+	(*NodeInfo)(nil),                   // 63: metasrv.v1.NodeInfo
+	(*NodeStat)(nil),                   // 64: metasrv.v1.NodeStat
+	(*ReplicaStat)(nil),                // 65: metasrv.v1.ReplicaStat
+	(Ability)(0),                       // 66: metasrv.v1.Ability
+	(NodeRole)(0),                      // 67: metasrv.v1.NodeRole
+	(ReplicaRole)(0),                   // 68: metasrv.v1.ReplicaRole
+	(*RegionStat)(nil),                 // 69: metasrv.v1.RegionStat
+	(*TableName)(nil),                  // 70: metasrv.v1.TableName
+	(TableState)(0),                    // 71: metasrv.v1.TableState
+	(*Procedure)(nil),                  // 72: metasrv.v1.Procedure
+	(*GroupStatus)(nil),                // 73: metasrv.v1.GroupStatus
+	(*StartProcedureRequest)(nil),      // 74: metasrv.v1.StartProcedureRequest
+	(*TruncateTableRequest)(nil),       // 75: metasrv.v1.TruncateTableRequest
+	(*ConfirmTruncationRequest)(nil),   // 76: metasrv.v1.ConfirmTruncationRequest
+	(*ListEventsRequest)(nil),          // 77: metasrv.v1.ListEventsRequest
+	(*ListProceduresRequest)(nil),      // 78: metasrv.v1.ListProceduresRequest
+	(*GetProcedureRequest)(nil),        // 79: metasrv.v1.GetProcedureRequest
+	(*CancelProcedureRequest)(nil),     // 80: metasrv.v1.CancelProcedureRequest
+	(*RecoverRegionsRequest)(nil),      // 81: metasrv.v1.RecoverRegionsRequest
+	(*VerifyRegionsRequest)(nil),       // 82: metasrv.v1.VerifyRegionsRequest
+	(*CheckVerificationRequest)(nil),   // 83: metasrv.v1.CheckVerificationRequest
+	(*CheckStopRequest)(nil),           // 84: metasrv.v1.CheckStopRequest
+	(*ReserveStopRequest)(nil),         // 85: metasrv.v1.ReserveStopRequest
+	(*ReleaseStopRequest)(nil),         // 86: metasrv.v1.ReleaseStopRequest
+	(*UndrainNodeRequest)(nil),         // 87: metasrv.v1.UndrainNodeRequest
+	(*GetDataVersionsRequest)(nil),     // 88: metasrv.v1.GetDataVersionsRequest
+	(*HoldDataVersionRequest)(nil),     // 89: metasrv.v1.HoldDataVersionRequest
+	(*ReleaseDataVersionRequest)(nil),  // 90: metasrv.v1.ReleaseDataVersionRequest
+	(*GetTableStatsRequest)(nil),       // 91: metasrv.v1.GetTableStatsRequest
+	(*GetBackupStatusRequest)(nil),     // 92: metasrv.v1.GetBackupStatusRequest
+	(*GetTopLoadRequest)(nil),          // 93: metasrv.v1.GetTopLoadRequest
+	(*GetHeatMapRequest)(nil),          // 94: metasrv.v1.GetHeatMapRequest
+	(*StartProcedureResponse)(nil),     // 95: metasrv.v1.StartProcedureResponse
+	(*TruncateTableResponse)(nil),      // 96: metasrv.v1.TruncateTableResponse
+	(*ConfirmTruncationResponse)(nil),  // 97: metasrv.v1.ConfirmTruncationResponse
+	(*ListEventsResponse)(nil),         // 98: metasrv.v1.ListEventsResponse
+	(*ListProceduresResponse)(nil),     // 99: metasrv.v1.ListProceduresResponse
+	(*GetProcedureResponse)(nil),       // 100: metasrv.v1.GetProcedureResponse
+	(*CancelProcedureResponse)(nil),    // 101: metasrv.v1.CancelProcedureResponse
+	(*RecoverRegionsResponse)(nil),     // 102: metasrv.v1.RecoverRegionsResponse
+	(*VerifyRegionsResponse)(nil),      // 103: metasrv.v1.VerifyRegionsResponse
+	(*CheckVerificationResponse)(nil),  // 104: metasrv.v1.CheckVerificationResponse
+	(*CheckStopResponse)(nil),          // 105: metasrv.v1.CheckStopResponse
+	(*ReserveStopResponse)(nil),        // 106: metasrv.v1.ReserveStopResponse
+	(*ReleaseStopResponse)(nil),        // 107: metasrv.v1.ReleaseStopResponse
+	(*UndrainNodeResponse)(nil),        // 108: metasrv.v1.UndrainNodeResponse
+	(*GetDataVersionsResponse)(nil),    // 109: metasrv.v1.GetDataVersionsResponse
+	(*HoldDataVersionResponse)(nil),    // 110: metasrv.v1.HoldDataVersionResponse
+	(*ReleaseDataVersionResponse)(nil), // 111: metasrv.v1.ReleaseDataVersionResponse
+	(*GetTableStatsResponse)(nil),      // 112: metasrv.v1.GetTableStatsResponse
+	(*GetBackupStatusResponse)(nil),    // 113: metasrv.v1.GetBackupStatusResponse
+	(*GetTopLoadResponse)(nil),         // 114: metasrv.v1.GetTopLoadResponse
+	(*GetHeatMapResponse)(nil),         // 115: metasrv.v1.GetHeatMapResponse
 }
 var file_metasrv_v1_cluster_proto_depIdxs = []int32{
 	59,  // 0: metasrv.v1.StatusRequest.header:type_name -> metasrv.v1.RequestHeader
@@ -5698,54 +5707,60 @@ var file_metasrv_v1_cluster_proto_depIdxs = []int32{
 	85,  // 122: metasrv.v1.Cluster.ReserveStop:input_type -> metasrv.v1.ReserveStopRequest
 	86,  // 123: metasrv.v1.Cluster.ReleaseStop:input_type -> metasrv.v1.ReleaseStopRequest
 	87,  // 124: metasrv.v1.Cluster.UndrainNode:input_type -> metasrv.v1.UndrainNodeRequest
-	40,  // 125: metasrv.v1.Cluster.GetConfig:input_type -> metasrv.v1.GetConfigRequest
-	43,  // 126: metasrv.v1.Cluster.Configure:input_type -> metasrv.v1.ConfigureRequest
-	46,  // 127: metasrv.v1.Cluster.ListGroups:input_type -> metasrv.v1.ListGroupsRequest
-	49,  // 128: metasrv.v1.Cluster.ElectGroupWriter:input_type -> metasrv.v1.ElectGroupWriterRequest
-	51,  // 129: metasrv.v1.Cluster.GetLoad:input_type -> metasrv.v1.GetLoadRequest
-	56,  // 130: metasrv.v1.Cluster.ListLoads:input_type -> metasrv.v1.ListLoadsRequest
-	11,  // 131: metasrv.v1.Cluster.GetHealth:input_type -> metasrv.v1.GetHealthRequest
-	88,  // 132: metasrv.v1.Cluster.GetTableStats:input_type -> metasrv.v1.GetTableStatsRequest
-	89,  // 133: metasrv.v1.Cluster.GetBackupStatus:input_type -> metasrv.v1.GetBackupStatusRequest
-	90,  // 134: metasrv.v1.Cluster.GetTopLoad:input_type -> metasrv.v1.GetTopLoadRequest
-	91,  // 135: metasrv.v1.Cluster.GetHeatMap:input_type -> metasrv.v1.GetHeatMapRequest
-	5,   // 136: metasrv.v1.Cluster.Status:output_type -> metasrv.v1.StatusResponse
-	14,  // 137: metasrv.v1.Cluster.ListMembers:output_type -> metasrv.v1.ListMembersResponse
-	17,  // 138: metasrv.v1.Cluster.ListNodes:output_type -> metasrv.v1.ListNodesResponse
-	19,  // 139: metasrv.v1.Cluster.GetNode:output_type -> metasrv.v1.GetNodeResponse
-	23,  // 140: metasrv.v1.Cluster.ListRegions:output_type -> metasrv.v1.ListRegionsResponse
-	27,  // 141: metasrv.v1.Cluster.Stats:output_type -> metasrv.v1.StatsResponse
-	32,  // 142: metasrv.v1.Cluster.OpenSession:output_type -> metasrv.v1.OpenSessionResponse
-	34,  // 143: metasrv.v1.Cluster.CloseSession:output_type -> metasrv.v1.CloseSessionResponse
-	36,  // 144: metasrv.v1.Cluster.WatchNodes:output_type -> metasrv.v1.WatchNodesResponse
-	25,  // 145: metasrv.v1.Cluster.GetRegion:output_type -> metasrv.v1.GetRegionResponse
-	92,  // 146: metasrv.v1.Cluster.StartProcedure:output_type -> metasrv.v1.StartProcedureResponse
-	93,  // 147: metasrv.v1.Cluster.TruncateTable:output_type -> metasrv.v1.TruncateTableResponse
-	94,  // 148: metasrv.v1.Cluster.ConfirmTruncation:output_type -> metasrv.v1.ConfirmTruncationResponse
-	95,  // 149: metasrv.v1.Cluster.ListEvents:output_type -> metasrv.v1.ListEventsResponse
-	96,  // 150: metasrv.v1.Cluster.ListProcedures:output_type -> metasrv.v1.ListProceduresResponse
-	97,  // 151: metasrv.v1.Cluster.GetProcedure:output_type -> metasrv.v1.GetProcedureResponse
-	98,  // 152: metasrv.v1.Cluster.CancelProcedure:output_type -> metasrv.v1.CancelProcedureResponse
-	99,  // 153: metasrv.v1.Cluster.RecoverRegions:output_type -> metasrv.v1.RecoverRegionsResponse
-	100, // 154: metasrv.v1.Cluster.VerifyRegions:output_type -> metasrv.v1.VerifyRegionsResponse
-	101, // 155: metasrv.v1.Cluster.CheckVerification:output_type -> metasrv.v1.CheckVerificationResponse
-	102, // 156: metasrv.v1.Cluster.CheckStop:output_type -> metasrv.v1.CheckStopResponse
-	103, // 157: metasrv.v1.Cluster.ReserveStop:output_type -> metasrv.v1.ReserveStopResponse
-	104, // 158: metasrv.v1.Cluster.ReleaseStop:output_type -> metasrv.v1.ReleaseStopResponse
-	105, // 159: metasrv.v1.Cluster.UndrainNode:output_type -> metasrv.v1.UndrainNodeResponse
-	41,  // 160: metasrv.v1.Cluster.GetConfig:output_type -> metasrv.v1.GetConfigResponse
-	45,  // 161: metasrv.v1.Cluster.Configure:output_type -> metasrv.v1.ConfigureResponse
-	47,  // 162: metasrv.v1.Cluster.ListGroups:output_type -> metasrv.v1.ListGroupsResponse
-	50,  // 163: metasrv.v1.Cluster.ElectGroupWriter:output_type -> metasrv.v1.ElectGroupWriterResponse
-	52,  // 164: metasrv.v1.Cluster.GetLoad:output_type -> metasrv.v1.GetLoadResponse
-	57,  // 165: metasrv.v1.Cluster.ListLoads:output_type -> metasrv.v1.ListLoadsResponse
-	12,  // 166: metasrv.v1.Cluster.GetHealth:output_type -> metasrv.v1.GetHealthResponse
-	106, // 167: metasrv.v1.Cluster.GetTableStats:output_type -> metasrv.v1.GetTableStatsResponse
-	107, // 168: metasrv.v1.Cluster.GetBackupStatus:output_type -> metasrv.v1.GetBackupStatusResponse
-	108, // 169: metasrv.v1.Cluster.GetTopLoad:output_type -> metasrv.v1.GetTopLoadResponse
-	109, // 170: metasrv.v1.Cluster.GetHeatMap:output_type -> metasrv.v1.GetHeatMapResponse
-	136, // [136:171] is the sub-list for method output_type
-	101, // [101:136] is the sub-list for method input_type
+	88,  // 125: metasrv.v1.Cluster.GetDataVersions:input_type -> metasrv.v1.GetDataVersionsRequest
+	89,  // 126: metasrv.v1.Cluster.HoldDataVersion:input_type -> metasrv.v1.HoldDataVersionRequest
+	90,  // 127: metasrv.v1.Cluster.ReleaseDataVersion:input_type -> metasrv.v1.ReleaseDataVersionRequest
+	40,  // 128: metasrv.v1.Cluster.GetConfig:input_type -> metasrv.v1.GetConfigRequest
+	43,  // 129: metasrv.v1.Cluster.Configure:input_type -> metasrv.v1.ConfigureRequest
+	46,  // 130: metasrv.v1.Cluster.ListGroups:input_type -> metasrv.v1.ListGroupsRequest
+	49,  // 131: metasrv.v1.Cluster.ElectGroupWriter:input_type -> metasrv.v1.ElectGroupWriterRequest
+	51,  // 132: metasrv.v1.Cluster.GetLoad:input_type -> metasrv.v1.GetLoadRequest
+	56,  // 133: metasrv.v1.Cluster.ListLoads:input_type -> metasrv.v1.ListLoadsRequest
+	11,  // 134: metasrv.v1.Cluster.GetHealth:input_type -> metasrv.v1.GetHealthRequest
+	91,  // 135: metasrv.v1.Cluster.GetTableStats:input_type -> metasrv.v1.GetTableStatsRequest
+	92,  // 136: metasrv.v1.Cluster.GetBackupStatus:input_type -> metasrv.v1.GetBackupStatusRequest
+	93,  // 137: metasrv.v1.Cluster.GetTopLoad:input_type -> metasrv.v1.GetTopLoadRequest
+	94,  // 138: metasrv.v1.Cluster.GetHeatMap:input_type -> metasrv.v1.GetHeatMapRequest
+	5,   // 139: metasrv.v1.Cluster.Status:output_type -> metasrv.v1.StatusResponse
+	14,  // 140: metasrv.v1.Cluster.ListMembers:output_type -> metasrv.v1.ListMembersResponse
+	17,  // 141: metasrv.v1.Cluster.ListNodes:output_type -> metasrv.v1.ListNodesResponse
+	19,  // 142: metasrv.v1.Cluster.GetNode:output_type -> metasrv.v1.GetNodeResponse
+	23,  // 143: metasrv.v1.Cluster.ListRegions:output_type -> metasrv.v1.ListRegionsResponse
+	27,  // 144: metasrv.v1.Cluster.Stats:output_type -> metasrv.v1.StatsResponse
+	32,  // 145: metasrv.v1.Cluster.OpenSession:output_type -> metasrv.v1.OpenSessionResponse
+	34,  // 146: metasrv.v1.Cluster.CloseSession:output_type -> metasrv.v1.CloseSessionResponse
+	36,  // 147: metasrv.v1.Cluster.WatchNodes:output_type -> metasrv.v1.WatchNodesResponse
+	25,  // 148: metasrv.v1.Cluster.GetRegion:output_type -> metasrv.v1.GetRegionResponse
+	95,  // 149: metasrv.v1.Cluster.StartProcedure:output_type -> metasrv.v1.StartProcedureResponse
+	96,  // 150: metasrv.v1.Cluster.TruncateTable:output_type -> metasrv.v1.TruncateTableResponse
+	97,  // 151: metasrv.v1.Cluster.ConfirmTruncation:output_type -> metasrv.v1.ConfirmTruncationResponse
+	98,  // 152: metasrv.v1.Cluster.ListEvents:output_type -> metasrv.v1.ListEventsResponse
+	99,  // 153: metasrv.v1.Cluster.ListProcedures:output_type -> metasrv.v1.ListProceduresResponse
+	100, // 154: metasrv.v1.Cluster.GetProcedure:output_type -> metasrv.v1.GetProcedureResponse
+	101, // 155: metasrv.v1.Cluster.CancelProcedure:output_type -> metasrv.v1.CancelProcedureResponse
+	102, // 156: metasrv.v1.Cluster.RecoverRegions:output_type -> metasrv.v1.RecoverRegionsResponse
+	103, // 157: metasrv.v1.Cluster.VerifyRegions:output_type -> metasrv.v1.VerifyRegionsResponse
+	104, // 158: metasrv.v1.Cluster.CheckVerification:output_type -> metasrv.v1.CheckVerificationResponse
+	105, // 159: metasrv.v1.Cluster.CheckStop:output_type -> metasrv.v1.CheckStopResponse
+	106, // 160: metasrv.v1.Cluster.ReserveStop:output_type -> metasrv.v1.ReserveStopResponse
+	107, // 161: metasrv.v1.Cluster.ReleaseStop:output_type -> metasrv.v1.ReleaseStopResponse
+	108, // 162: metasrv.v1.Cluster.UndrainNode:output_type -> metasrv.v1.UndrainNodeResponse
+	109, // 163: metasrv.v1.Cluster.GetDataVersions:output_type -> metasrv.v1.GetDataVersionsResponse
+	110, // 164: metasrv.v1.Cluster.HoldDataVersion:output_type -> metasrv.v1.HoldDataVersionResponse
+	111, // 165: metasrv.v1.Cluster.ReleaseDataVersion:output_type -> metasrv.v1.ReleaseDataVersionResponse
+	41,  // 166: metasrv.v1.Cluster.GetConfig:output_type -> metasrv.v1.GetConfigResponse
+	45,  // 167: metasrv.v1.Cluster.Configure:output_type -> metasrv.v1.ConfigureResponse
+	47,  // 168: metasrv.v1.Cluster.ListGroups:output_type -> metasrv.v1.ListGroupsResponse
+	50,  // 169: metasrv.v1.Cluster.ElectGroupWriter:output_type -> metasrv.v1.ElectGroupWriterResponse
+	52,  // 170: metasrv.v1.Cluster.GetLoad:output_type -> metasrv.v1.GetLoadResponse
+	57,  // 171: metasrv.v1.Cluster.ListLoads:output_type -> metasrv.v1.ListLoadsResponse
+	12,  // 172: metasrv.v1.Cluster.GetHealth:output_type -> metasrv.v1.GetHealthResponse
+	112, // 173: metasrv.v1.Cluster.GetTableStats:output_type -> metasrv.v1.GetTableStatsResponse
+	113, // 174: metasrv.v1.Cluster.GetBackupStatus:output_type -> metasrv.v1.GetBackupStatusResponse
+	114, // 175: metasrv.v1.Cluster.GetTopLoad:output_type -> metasrv.v1.GetTopLoadResponse
+	115, // 176: metasrv.v1.Cluster.GetHeatMap:output_type -> metasrv.v1.GetHeatMapResponse
+	139, // [139:177] is the sub-list for method output_type
+	101, // [101:139] is the sub-list for method input_type
 	101, // [101:101] is the sub-list for extension type_name
 	101, // [101:101] is the sub-list for extension extendee
 	0,   // [0:101] is the sub-list for field type_name
@@ -5757,6 +5772,7 @@ func file_metasrv_v1_cluster_proto_init() {
 		return
 	}
 	file_metasrv_v1_backup_proto_init()
+	file_metasrv_v1_cohort_proto_init()
 	file_metasrv_v1_event_proto_init()
 	file_metasrv_v1_header_proto_init()
 	file_metasrv_v1_heartbeat_proto_init()

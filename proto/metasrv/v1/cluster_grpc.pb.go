@@ -19,41 +19,44 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Cluster_Status_FullMethodName            = "/metasrv.v1.Cluster/Status"
-	Cluster_ListMembers_FullMethodName       = "/metasrv.v1.Cluster/ListMembers"
-	Cluster_ListNodes_FullMethodName         = "/metasrv.v1.Cluster/ListNodes"
-	Cluster_GetNode_FullMethodName           = "/metasrv.v1.Cluster/GetNode"
-	Cluster_ListRegions_FullMethodName       = "/metasrv.v1.Cluster/ListRegions"
-	Cluster_Stats_FullMethodName             = "/metasrv.v1.Cluster/Stats"
-	Cluster_OpenSession_FullMethodName       = "/metasrv.v1.Cluster/OpenSession"
-	Cluster_CloseSession_FullMethodName      = "/metasrv.v1.Cluster/CloseSession"
-	Cluster_WatchNodes_FullMethodName        = "/metasrv.v1.Cluster/WatchNodes"
-	Cluster_GetRegion_FullMethodName         = "/metasrv.v1.Cluster/GetRegion"
-	Cluster_StartProcedure_FullMethodName    = "/metasrv.v1.Cluster/StartProcedure"
-	Cluster_TruncateTable_FullMethodName     = "/metasrv.v1.Cluster/TruncateTable"
-	Cluster_ConfirmTruncation_FullMethodName = "/metasrv.v1.Cluster/ConfirmTruncation"
-	Cluster_ListEvents_FullMethodName        = "/metasrv.v1.Cluster/ListEvents"
-	Cluster_ListProcedures_FullMethodName    = "/metasrv.v1.Cluster/ListProcedures"
-	Cluster_GetProcedure_FullMethodName      = "/metasrv.v1.Cluster/GetProcedure"
-	Cluster_CancelProcedure_FullMethodName   = "/metasrv.v1.Cluster/CancelProcedure"
-	Cluster_RecoverRegions_FullMethodName    = "/metasrv.v1.Cluster/RecoverRegions"
-	Cluster_VerifyRegions_FullMethodName     = "/metasrv.v1.Cluster/VerifyRegions"
-	Cluster_CheckVerification_FullMethodName = "/metasrv.v1.Cluster/CheckVerification"
-	Cluster_CheckStop_FullMethodName         = "/metasrv.v1.Cluster/CheckStop"
-	Cluster_ReserveStop_FullMethodName       = "/metasrv.v1.Cluster/ReserveStop"
-	Cluster_ReleaseStop_FullMethodName       = "/metasrv.v1.Cluster/ReleaseStop"
-	Cluster_UndrainNode_FullMethodName       = "/metasrv.v1.Cluster/UndrainNode"
-	Cluster_GetConfig_FullMethodName         = "/metasrv.v1.Cluster/GetConfig"
-	Cluster_Configure_FullMethodName         = "/metasrv.v1.Cluster/Configure"
-	Cluster_ListGroups_FullMethodName        = "/metasrv.v1.Cluster/ListGroups"
-	Cluster_ElectGroupWriter_FullMethodName  = "/metasrv.v1.Cluster/ElectGroupWriter"
-	Cluster_GetLoad_FullMethodName           = "/metasrv.v1.Cluster/GetLoad"
-	Cluster_ListLoads_FullMethodName         = "/metasrv.v1.Cluster/ListLoads"
-	Cluster_GetHealth_FullMethodName         = "/metasrv.v1.Cluster/GetHealth"
-	Cluster_GetTableStats_FullMethodName     = "/metasrv.v1.Cluster/GetTableStats"
-	Cluster_GetBackupStatus_FullMethodName   = "/metasrv.v1.Cluster/GetBackupStatus"
-	Cluster_GetTopLoad_FullMethodName        = "/metasrv.v1.Cluster/GetTopLoad"
-	Cluster_GetHeatMap_FullMethodName        = "/metasrv.v1.Cluster/GetHeatMap"
+	Cluster_Status_FullMethodName             = "/metasrv.v1.Cluster/Status"
+	Cluster_ListMembers_FullMethodName        = "/metasrv.v1.Cluster/ListMembers"
+	Cluster_ListNodes_FullMethodName          = "/metasrv.v1.Cluster/ListNodes"
+	Cluster_GetNode_FullMethodName            = "/metasrv.v1.Cluster/GetNode"
+	Cluster_ListRegions_FullMethodName        = "/metasrv.v1.Cluster/ListRegions"
+	Cluster_Stats_FullMethodName              = "/metasrv.v1.Cluster/Stats"
+	Cluster_OpenSession_FullMethodName        = "/metasrv.v1.Cluster/OpenSession"
+	Cluster_CloseSession_FullMethodName       = "/metasrv.v1.Cluster/CloseSession"
+	Cluster_WatchNodes_FullMethodName         = "/metasrv.v1.Cluster/WatchNodes"
+	Cluster_GetRegion_FullMethodName          = "/metasrv.v1.Cluster/GetRegion"
+	Cluster_StartProcedure_FullMethodName     = "/metasrv.v1.Cluster/StartProcedure"
+	Cluster_TruncateTable_FullMethodName      = "/metasrv.v1.Cluster/TruncateTable"
+	Cluster_ConfirmTruncation_FullMethodName  = "/metasrv.v1.Cluster/ConfirmTruncation"
+	Cluster_ListEvents_FullMethodName         = "/metasrv.v1.Cluster/ListEvents"
+	Cluster_ListProcedures_FullMethodName     = "/metasrv.v1.Cluster/ListProcedures"
+	Cluster_GetProcedure_FullMethodName       = "/metasrv.v1.Cluster/GetProcedure"
+	Cluster_CancelProcedure_FullMethodName    = "/metasrv.v1.Cluster/CancelProcedure"
+	Cluster_RecoverRegions_FullMethodName     = "/metasrv.v1.Cluster/RecoverRegions"
+	Cluster_VerifyRegions_FullMethodName      = "/metasrv.v1.Cluster/VerifyRegions"
+	Cluster_CheckVerification_FullMethodName  = "/metasrv.v1.Cluster/CheckVerification"
+	Cluster_CheckStop_FullMethodName          = "/metasrv.v1.Cluster/CheckStop"
+	Cluster_ReserveStop_FullMethodName        = "/metasrv.v1.Cluster/ReserveStop"
+	Cluster_ReleaseStop_FullMethodName        = "/metasrv.v1.Cluster/ReleaseStop"
+	Cluster_UndrainNode_FullMethodName        = "/metasrv.v1.Cluster/UndrainNode"
+	Cluster_GetDataVersions_FullMethodName    = "/metasrv.v1.Cluster/GetDataVersions"
+	Cluster_HoldDataVersion_FullMethodName    = "/metasrv.v1.Cluster/HoldDataVersion"
+	Cluster_ReleaseDataVersion_FullMethodName = "/metasrv.v1.Cluster/ReleaseDataVersion"
+	Cluster_GetConfig_FullMethodName          = "/metasrv.v1.Cluster/GetConfig"
+	Cluster_Configure_FullMethodName          = "/metasrv.v1.Cluster/Configure"
+	Cluster_ListGroups_FullMethodName         = "/metasrv.v1.Cluster/ListGroups"
+	Cluster_ElectGroupWriter_FullMethodName   = "/metasrv.v1.Cluster/ElectGroupWriter"
+	Cluster_GetLoad_FullMethodName            = "/metasrv.v1.Cluster/GetLoad"
+	Cluster_ListLoads_FullMethodName          = "/metasrv.v1.Cluster/ListLoads"
+	Cluster_GetHealth_FullMethodName          = "/metasrv.v1.Cluster/GetHealth"
+	Cluster_GetTableStats_FullMethodName      = "/metasrv.v1.Cluster/GetTableStats"
+	Cluster_GetBackupStatus_FullMethodName    = "/metasrv.v1.Cluster/GetBackupStatus"
+	Cluster_GetTopLoad_FullMethodName         = "/metasrv.v1.Cluster/GetTopLoad"
+	Cluster_GetHeatMap_FullMethodName         = "/metasrv.v1.Cluster/GetHeatMap"
 )
 
 // ClusterClient is the client API for Cluster service.
@@ -117,6 +120,13 @@ type ClusterClient interface {
 	ReleaseStop(ctx context.Context, in *ReleaseStopRequest, opts ...grpc.CallOption) (*ReleaseStopResponse, error)
 	// UndrainNode lets a node get replicas again.
 	UndrainNode(ctx context.Context, in *UndrainNodeRequest, opts ...grpc.CallOption) (*UndrainNodeResponse, error)
+	// GetDataVersions returns the data version of each cohort of datanodes, and what keeps it from rising.
+	GetDataVersions(ctx context.Context, in *GetDataVersionsRequest, opts ...grpc.CallOption) (*GetDataVersionsResponse, error)
+	// HoldDataVersion keeps the data version of a cohort from rising above a version. It replaces an
+	// earlier hold. It fails if the cohort has passed that version. Needs cluster version 6.
+	HoldDataVersion(ctx context.Context, in *HoldDataVersionRequest, opts ...grpc.CallOption) (*HoldDataVersionResponse, error)
+	// ReleaseDataVersion removes the hold of a cohort, if it has one. Needs cluster version 6.
+	ReleaseDataVersion(ctx context.Context, in *ReleaseDataVersionRequest, opts ...grpc.CallOption) (*ReleaseDataVersionResponse, error)
 	// GetConfig returns the settings for the whole cluster, and the state of failover.
 	GetConfig(ctx context.Context, in *GetConfigRequest, opts ...grpc.CallOption) (*GetConfigResponse, error)
 	// Configure changes a setting for the whole cluster.
@@ -402,6 +412,36 @@ func (c *clusterClient) UndrainNode(ctx context.Context, in *UndrainNodeRequest,
 	return out, nil
 }
 
+func (c *clusterClient) GetDataVersions(ctx context.Context, in *GetDataVersionsRequest, opts ...grpc.CallOption) (*GetDataVersionsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetDataVersionsResponse)
+	err := c.cc.Invoke(ctx, Cluster_GetDataVersions_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterClient) HoldDataVersion(ctx context.Context, in *HoldDataVersionRequest, opts ...grpc.CallOption) (*HoldDataVersionResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(HoldDataVersionResponse)
+	err := c.cc.Invoke(ctx, Cluster_HoldDataVersion_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterClient) ReleaseDataVersion(ctx context.Context, in *ReleaseDataVersionRequest, opts ...grpc.CallOption) (*ReleaseDataVersionResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReleaseDataVersionResponse)
+	err := c.cc.Invoke(ctx, Cluster_ReleaseDataVersion_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *clusterClient) GetConfig(ctx context.Context, in *GetConfigRequest, opts ...grpc.CallOption) (*GetConfigResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetConfigResponse)
@@ -573,6 +613,13 @@ type ClusterServer interface {
 	ReleaseStop(context.Context, *ReleaseStopRequest) (*ReleaseStopResponse, error)
 	// UndrainNode lets a node get replicas again.
 	UndrainNode(context.Context, *UndrainNodeRequest) (*UndrainNodeResponse, error)
+	// GetDataVersions returns the data version of each cohort of datanodes, and what keeps it from rising.
+	GetDataVersions(context.Context, *GetDataVersionsRequest) (*GetDataVersionsResponse, error)
+	// HoldDataVersion keeps the data version of a cohort from rising above a version. It replaces an
+	// earlier hold. It fails if the cohort has passed that version. Needs cluster version 6.
+	HoldDataVersion(context.Context, *HoldDataVersionRequest) (*HoldDataVersionResponse, error)
+	// ReleaseDataVersion removes the hold of a cohort, if it has one. Needs cluster version 6.
+	ReleaseDataVersion(context.Context, *ReleaseDataVersionRequest) (*ReleaseDataVersionResponse, error)
 	// GetConfig returns the settings for the whole cluster, and the state of failover.
 	GetConfig(context.Context, *GetConfigRequest) (*GetConfigResponse, error)
 	// Configure changes a setting for the whole cluster.
@@ -680,6 +727,15 @@ func (UnimplementedClusterServer) ReleaseStop(context.Context, *ReleaseStopReque
 }
 func (UnimplementedClusterServer) UndrainNode(context.Context, *UndrainNodeRequest) (*UndrainNodeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method UndrainNode not implemented")
+}
+func (UnimplementedClusterServer) GetDataVersions(context.Context, *GetDataVersionsRequest) (*GetDataVersionsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetDataVersions not implemented")
+}
+func (UnimplementedClusterServer) HoldDataVersion(context.Context, *HoldDataVersionRequest) (*HoldDataVersionResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method HoldDataVersion not implemented")
+}
+func (UnimplementedClusterServer) ReleaseDataVersion(context.Context, *ReleaseDataVersionRequest) (*ReleaseDataVersionResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReleaseDataVersion not implemented")
 }
 func (UnimplementedClusterServer) GetConfig(context.Context, *GetConfigRequest) (*GetConfigResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetConfig not implemented")
@@ -1160,6 +1216,60 @@ func _Cluster_UndrainNode_Handler(srv interface{}, ctx context.Context, dec func
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Cluster_GetDataVersions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetDataVersionsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).GetDataVersions(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_GetDataVersions_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).GetDataVersions(ctx, req.(*GetDataVersionsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Cluster_HoldDataVersion_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(HoldDataVersionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).HoldDataVersion(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_HoldDataVersion_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).HoldDataVersion(ctx, req.(*HoldDataVersionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Cluster_ReleaseDataVersion_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReleaseDataVersionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).ReleaseDataVersion(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_ReleaseDataVersion_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).ReleaseDataVersion(ctx, req.(*ReleaseDataVersionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Cluster_GetConfig_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GetConfigRequest)
 	if err := dec(in); err != nil {
@@ -1456,6 +1566,18 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "UndrainNode",
 			Handler:    _Cluster_UndrainNode_Handler,
+		},
+		{
+			MethodName: "GetDataVersions",
+			Handler:    _Cluster_GetDataVersions_Handler,
+		},
+		{
+			MethodName: "HoldDataVersion",
+			Handler:    _Cluster_HoldDataVersion_Handler,
+		},
+		{
+			MethodName: "ReleaseDataVersion",
+			Handler:    _Cluster_ReleaseDataVersion_Handler,
 		},
 		{
 			MethodName: "GetConfig",

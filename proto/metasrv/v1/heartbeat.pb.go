@@ -2273,8 +2273,8 @@ type HeartbeatResponse struct {
 	LimitShares *LimitShares `protobuf:"bytes,43,opt,name=limit_shares,json=limitShares,proto3" json:"limit_shares,omitempty"`
 	// Only for datanodes with a shared store.
 	StoreTasks []*StoreTask `protobuf:"bytes,44,rep,name=store_tasks,json=storeTasks,proto3" json:"store_tasks,omitempty"`
-	// The data version of the datanode's pool, with which its region leaders log new writes. 0: the
-	// node keeps the last value, which is 1 at first.
+	// The data version of the datanode's cohort, with which its region leaders log new writes. Only
+	// for a node with data_versions. 0: the node keeps the last value, which is 1 at first.
 	DataVersion   uint32 `protobuf:"varint,45,opt,name=data_version,json=dataVersion,proto3" json:"data_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -79,7 +79,7 @@ func (x *DataVersionRange) GetHighest() uint32 {
 type ProgramReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The highest data version in the node's replicas, or 0. After a restore, the data version of the
-	// node's pool rises to it.
+	// node's cohort rises to it.
 	StoredDataVersion uint32 `protobuf:"varint,1,opt,name=stored_data_version,json=storedDataVersion,proto3" json:"stored_data_version,omitempty"`
 	// All blocked replicas of the node.
 	Blocked       []*BlockedReplica `protobuf:"bytes,2,rep,name=blocked,proto3" json:"blocked,omitempty"`

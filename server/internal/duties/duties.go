@@ -10,6 +10,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/backup"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/cohorts"
 	"github.com/metasrv/metasrv/internal/heap"
 	"github.com/metasrv/metasrv/internal/tablelimit"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -123,6 +124,7 @@ func (r *LeaderLoopRunner) Run(ctx context.Context, l raftfsm.Leadership) error 
 		func(ctx context.Context) { r.Member.Reachability().Run(ctx, r.Member, isFrontend, t.Log) },
 		func(ctx context.Context) { t.Limits.Run(ctx, term.Node, t.Log) },
 		func(ctx context.Context) { pause.Run(ctx, term) },
+		func(ctx context.Context) { cohorts.Run(ctx, term) },
 		func(ctx context.Context) { retention.Run(ctx, term) },
 		func(ctx context.Context) { groups.Elect(ctx, term) },
 		func(ctx context.Context) { groups.SyncRegionLeaders(ctx, term) },

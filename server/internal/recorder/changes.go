@@ -69,6 +69,8 @@ func (r *Recorder) eventsOf(c state.Change, view func() state.View) ([]event, er
 		return compare(c, registrationEvents)
 	case prefix == heartbeat.GroupPrefix:
 		return compare(c, r.writerEvents)
+	case prefix == heartbeat.CohortPrefix:
+		return compare(c, cohortEvents)
 	case c.Key == config.Key:
 		return compare(c, configEvents)
 	case c.Key == decision.SettingsKey:

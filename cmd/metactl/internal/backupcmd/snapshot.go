@@ -226,6 +226,7 @@ var recordKinds = []struct{ prefix, name string }{
 	{"timers/", "timers of the metasrv leader"},
 	{"sys/events/", "event log"},
 	{"reserved-node/", "reserved node ids"},
+	{"cohort/", "data versions"},
 	{"stops/", "reserved stops"},
 	{"watermarks/", "log positions of datanodes"},
 	{"seq/", "sequences"}, {"sys/member/", "members"}, {"sys/removed/", "removed members"}, {"sys/session/", "sessions"}, {"sys/", "system"},

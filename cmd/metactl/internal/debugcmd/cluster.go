@@ -41,6 +41,7 @@ var bundleCommands = []struct{ file, command string }{
 	{"config.json", "config get -o json"},
 	{"maintenance.json", "maintenance status -o json"},
 	{"quarantine.json", "quarantine show -o json"},
+	{"data-versions.json", "data-version show -o json"},
 	{"groups.json", "group list -o json"},
 	{"locks.json", "lock list -o json"},
 	{"sessions.json", "session list -o json"},

@@ -69,13 +69,15 @@ const (
 	CommandKind_COMMAND_KIND_RENAME_AND_FENCE          CommandKind = 62
 	CommandKind_COMMAND_KIND_APPLY_MIN_IN_SYNC_DEFAULT CommandKind = 63
 	// heartbeat
-	CommandKind_COMMAND_KIND_REGISTER_NODE     CommandKind = 64
-	CommandKind_COMMAND_KIND_SET_NODE_STATE    CommandKind = 65
-	CommandKind_COMMAND_KIND_CHANGE_GROUP      CommandKind = 68
-	CommandKind_COMMAND_KIND_FORGET_NODES      CommandKind = 69
-	CommandKind_COMMAND_KIND_CONFIRM_ADDRESSES CommandKind = 70
-	CommandKind_COMMAND_KIND_STORE_WATERMARKS  CommandKind = 71
-	CommandKind_COMMAND_KIND_ASSIGN_NODE_ID    CommandKind = 72
+	CommandKind_COMMAND_KIND_REGISTER_NODE      CommandKind = 64
+	CommandKind_COMMAND_KIND_SET_NODE_STATE     CommandKind = 65
+	CommandKind_COMMAND_KIND_CHANGE_GROUP       CommandKind = 68
+	CommandKind_COMMAND_KIND_FORGET_NODES       CommandKind = 69
+	CommandKind_COMMAND_KIND_CONFIRM_ADDRESSES  CommandKind = 70
+	CommandKind_COMMAND_KIND_STORE_WATERMARKS   CommandKind = 71
+	CommandKind_COMMAND_KIND_ASSIGN_NODE_ID     CommandKind = 72
+	CommandKind_COMMAND_KIND_RAISE_DATA_VERSION CommandKind = 73
+	CommandKind_COMMAND_KIND_HOLD_DATA_VERSION  CommandKind = 74
 	// lock
 	CommandKind_COMMAND_KIND_OPEN_HOLDER    CommandKind = 80
 	CommandKind_COMMAND_KIND_KEEP_HOLDER    CommandKind = 81
@@ -155,6 +157,8 @@ var (
 		70:  "COMMAND_KIND_CONFIRM_ADDRESSES",
 		71:  "COMMAND_KIND_STORE_WATERMARKS",
 		72:  "COMMAND_KIND_ASSIGN_NODE_ID",
+		73:  "COMMAND_KIND_RAISE_DATA_VERSION",
+		74:  "COMMAND_KIND_HOLD_DATA_VERSION",
 		80:  "COMMAND_KIND_OPEN_HOLDER",
 		81:  "COMMAND_KIND_KEEP_HOLDER",
 		82:  "COMMAND_KIND_CLOSE_HOLDER",
@@ -223,6 +227,8 @@ var (
 		"COMMAND_KIND_CONFIRM_ADDRESSES":         70,
 		"COMMAND_KIND_STORE_WATERMARKS":          71,
 		"COMMAND_KIND_ASSIGN_NODE_ID":            72,
+		"COMMAND_KIND_RAISE_DATA_VERSION":        73,
+		"COMMAND_KIND_HOLD_DATA_VERSION":         74,
 		"COMMAND_KIND_OPEN_HOLDER":               80,
 		"COMMAND_KIND_KEEP_HOLDER":               81,
 		"COMMAND_KIND_CLOSE_HOLDER":              82,
@@ -646,7 +652,7 @@ const file_metasrv_storage_v1_entry_proto_rawDesc = "" +
 	"\aRefusal\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x14\n" +
-	"\x05field\x18\x03 \x01(\tR\x05field*\xd1\x10\n" +
+	"\x05field\x18\x03 \x01(\tR\x05field*\x9a\x11\n" +
 	"\vCommandKind\x12\x1c\n" +
 	"\x18COMMAND_KIND_UNSPECIFIED\x10\x00\x12#\n" +
 	"\x1fCOMMAND_KIND_LEADER_ESTABLISHED\x10\x01\x12\x1f\n" +
@@ -692,7 +698,9 @@ const file_metasrv_storage_v1_entry_proto_rawDesc = "" +
 	"\x19COMMAND_KIND_FORGET_NODES\x10E\x12\"\n" +
 	"\x1eCOMMAND_KIND_CONFIRM_ADDRESSES\x10F\x12!\n" +
 	"\x1dCOMMAND_KIND_STORE_WATERMARKS\x10G\x12\x1f\n" +
-	"\x1bCOMMAND_KIND_ASSIGN_NODE_ID\x10H\x12\x1c\n" +
+	"\x1bCOMMAND_KIND_ASSIGN_NODE_ID\x10H\x12#\n" +
+	"\x1fCOMMAND_KIND_RAISE_DATA_VERSION\x10I\x12\"\n" +
+	"\x1eCOMMAND_KIND_HOLD_DATA_VERSION\x10J\x12\x1c\n" +
 	"\x18COMMAND_KIND_OPEN_HOLDER\x10P\x12\x1c\n" +
 	"\x18COMMAND_KIND_KEEP_HOLDER\x10Q\x12\x1d\n" +
 	"\x19COMMAND_KIND_CLOSE_HOLDER\x10R\x12\x16\n" +
