@@ -132,7 +132,8 @@ var (
 	ErrNodeKeepsNoLease = defineError(KindFailedPrecondition, "NODE_KEEPS_NO_LEASE")
 	// ErrCannotRepartition: regions can't be split, merged or truncated as they are.
 	ErrCannotRepartition = defineError(KindFailedPrecondition, "CANNOT_REPARTITION")
-	// ErrNodeLacksAbility: a node doesn't support a feature that a table or its change requires.
+	// ErrNodeLacksAbility: a node doesn't support a feature that a table or its change requires, or
+	// the data version of its cohort.
 	ErrNodeLacksAbility = defineError(KindFailedPrecondition, "NODE_LACKS_ABILITY")
 
 	// ErrGroupNotFound: no registered node belongs to the group.

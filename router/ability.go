@@ -72,12 +72,15 @@ func CheckAbilities(node *storagepb.NodeRecord, route *storagepb.RouteRecord) er
 }
 
 // CheckNodeAbilities is like CheckAbilities, but reads the node's record. It also checks that the
-// node uses the store of route.
+// node uses the store of route, and supports the data version of its cohort.
 func CheckNodeAbilities(v state.View, id metasrv.NodeID, route *storagepb.RouteRecord) error {
 	if node, registered := heartbeat.Registration(v, id); registered {
 		if err := checkStore(id, node.SharedStore, metasrv.StoreID(route.GetSharedStoreId())); err != nil {
 			return err
 		}
+	}
+	if err := heartbeat.CheckDataVersion(v, id); err != nil && !heartbeat.MayOpenRestoredRegions(v, id) {
+		return err
 	}
 	if RequiredAbilities(route) == 0 {
 		return nil

@@ -59,3 +59,14 @@ func TestExpressionRuleNeedsTheAbilityOfFrontends(t *testing.T) {
 	c.announce(t, 9, frontend, metasrvpb.Ability_ABILITY_EXPRESSION_RULE)
 	c.must(create, cmd)
 }
+
+func TestCreationNeedsTheDataVersionOfTheCohort(t *testing.T) {
+	c := newCluster(t)
+	c.must(register, &storagepb.RegisterNode{
+		Peer: &metasrvpb.Peer{Id: 1, Addr: "here"}, Info: &metasrvpb.NodeInfo{DataVersions: &metasrvpb.DataVersionRange{Lowest: 2, Highest: 3}},
+	})
+	cmd := c.plan("t", 1, 1)
+	if err := c.refuse(metasrv.ErrStaleIncarnation, storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, cmd); !strings.Contains(err.Message, "data version") {
+		t.Error(err)
+	}
+}

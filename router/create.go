@@ -32,6 +32,9 @@ func (a *applier) createTable(tx state.Tx, cmd *storagepb.CreateTable) (proto.Me
 	if err != nil {
 		return nil, err
 	}
+	if err := checkPlannedDataVersions(tx, cmd); err != nil {
+		return nil, err
+	}
 	route := a.scratchRoute()
 	fillInitialRoute(tx, route, metasrv.TableID(table.Id), cmd.Regions)
 	route.Replicas, route.UncleanFailover = cmd.Replicas, cmd.UncleanFailover

@@ -55,6 +55,9 @@ func RequireRepartition(v state.View, record Record, rep *storagepb.Repartition)
 	if err := checkNotShared(record); err != nil {
 		return err
 	}
+	if err := checkSourceDataVersions(v, record.Route, rep); err != nil {
+		return err
+	}
 	if rep.Kind == storagepb.RepartitionKind_REPARTITION_KIND_TRUNCATE {
 		return RequireAbility(v, record.Route, metasrvpb.Ability_ABILITY_TRUNCATE)
 	}

@@ -26,9 +26,9 @@ func (n *NodeLoad) ToPlacementNode() placement.Node {
 	}
 	return placement.Node{
 		Labels: labels, Draining: n.Draining, Abilities: metasrvpb.AbilitiesOf(n.Info.GetAbilities()...),
-		SharedStore: metasrv.StoreID(n.Info.GetSharedStoreId()),
-		Available:   n.State == metasrvpb.NodeState_NODE_STATE_LIVE && n.Role != metasrvpb.NodeRole_NODE_ROLE_FRONTEND && !n.Grouped && !n.Draining,
-		Disk:        float64(n.DiskBytes), DiskUsed: float64(n.DiskUsed),
+		SharedStore: metasrv.StoreID(n.Info.GetSharedStoreId()), LacksDataVersion: n.LacksDataVersion,
+		Available: n.State == metasrvpb.NodeState_NODE_STATE_LIVE && n.Role != metasrvpb.NodeRole_NODE_ROLE_FRONTEND && !n.Grouped && !n.Draining,
+		Disk:      float64(n.DiskBytes), DiskUsed: float64(n.DiskUsed),
 		Capacity: placement.Throughput{RCUs: float64(n.RCUsPerSecond), WCUs: float64(n.WCUsPerSecond)}, Reserved: reserved, Used: used,
 	}
 }
@@ -104,6 +104,8 @@ func (s *candidateSearch) candidates(hard placement.Constraints, allowLegacy boo
 			c.draining++
 		case barred.HasAny(placement.DiskSpace):
 			c.full++
+		case n.LacksDataVersion:
+			c.withoutDataVersion = append(c.withoutDataVersion, n.ID)
 		case barred.HasAny(placement.Abilities):
 			c.lacking, c.missing = append(c.lacking, n.ID), c.missing|s.region.Abilities.MissingIn(n.Info)
 		case barred != 0:
@@ -131,6 +133,8 @@ type nodeCounts struct {
 	// lacking lists the live nodes that lack some of the abilities in missing.
 	lacking []metasrv.NodeID
 	missing metasrvpb.AbilitySet
+	// withoutDataVersion lists the live nodes that lack the data version of their cohort.
+	withoutDataVersion []metasrv.NodeID
 }
 
 // addAndCheckLive adds n to the counter for its liveness state, and reports whether n is live.
@@ -178,6 +182,7 @@ func (c *nodeCounts) exclusions(ofLive string) (parts []string) {
 		{c.draining, ofLive + "drained, or being drained"},
 		{c.legacy, ofLive + "speak only the GreptimeDB protocol"},
 		{len(c.lacking), ofLive + c.describeLacking()},
+		{len(c.withoutDataVersion), ofLive + "without the data version of their cohort (" + formatFirstNodes(c.withoutDataVersion) + "; see: metactl status)"},
 		{c.forbidden, ofLive + "forbidden by " + FormatLabelRules(c.rules)},
 	} {
 		if part.count > 0 {
@@ -196,9 +201,13 @@ func (c *nodeCounts) describeOtherStore() string {
 
 // describeLacking names the missing abilities, and the first nodes that lack them.
 func (c *nodeCounts) describeLacking() string {
+	return fmt.Sprintf("without %s (upgrade %s)", c.missing.Phrase(), formatFirstNodes(c.lacking))
+}
+
+// formatFirstNodes names the nodes with the lowest ids.
+func formatFirstNodes(nodes []metasrv.NodeID) string {
 	const maxNamed = 5
-	named := slices.Sorted(slices.Values(c.lacking))[:min(len(c.lacking), maxNamed)]
-	return fmt.Sprintf("without %s (upgrade %s)", c.missing.Phrase(), formatNodes(named))
+	return formatNodes(slices.Sorted(slices.Values(nodes))[:min(len(nodes), maxNamed)])
 }
 
 // FormatLabelRules formats the rules that restrict replicas by node label, for use in error

@@ -118,7 +118,7 @@ func eligibleNodes(s *candidateSearch, req Request) ([]candidate, int, error) {
 	replicas := req.Replicas
 	if replicas == 0 {
 		replicas = min(2, max(1, usable))
-		if usable == 1 && found.unknown+len(found.lacking) > 0 {
+		if usable == 1 && found.unknown+len(found.lacking)+len(found.withoutDataVersion) > 0 {
 			// Don't fall back to one replica yet, because more datanodes may be live and still
 			// reconnecting to the new metasrv leader, or be about to be upgraded.
 			replicas = 2

@@ -107,8 +107,8 @@ func (b *balancer) toBalanceNode(m *roundState, s heartbeat.NodeStatus, d usage.
 	info, p := s.Record.GetInfo(), b.availability[s.ID]
 	n := balance.Node{
 		ID: uint64(s.ID), Live: !d.Absent && s.Heard, Capacity: capacity, Labels: info.GetLabels(), Abilities: metasrvpb.AbilitiesOf(info.GetAbilities()...),
-		SharedStore: metasrv.StoreID(info.GetSharedStoreId()),
-		DiskMB:      float64(info.GetCapacity().GetDiskBytes()) / 1e6, DiskUsedMB: float64(s.Stat.GetDiskUsedBytes()) / 1e6,
+		SharedStore: metasrv.StoreID(info.GetSharedStoreId()), LacksDataVersion: s.LacksDataVersion,
+		DiskMB: float64(info.GetCapacity().GetDiskBytes()) / 1e6, DiskUsedMB: float64(s.Stat.GetDiskUsedBytes()) / 1e6,
 		Throughput: placement.Throughput{RCUs: d.MaxReads, WCUs: d.MaxWrites},
 		Returned:   unixSeconds(p.rejoinedAt), OnProbation: m.now.Sub(p.rejoinedAt) < b.window*3/10,
 	}
@@ -182,6 +182,7 @@ func (m *roundState) fingerprint() uint64 {
 		onProbation, full bool
 		throughput        placement.Throughput
 		abilities         metasrvpb.AbilitySet
+		lacksDataVersion  bool
 		store             metasrv.StoreID
 		label, value      string
 	}
@@ -192,6 +193,7 @@ func (m *roundState) fingerprint() uint64 {
 		}
 		sum += maphash.Comparable(fingerprintSeed, node{
 			id: n.ID, returned: n.Returned, onProbation: n.OnProbation, full: n.Full(), throughput: n.Throughput, abilities: n.Abilities, store: n.SharedStore,
+			lacksDataVersion: n.LacksDataVersion,
 		})
 		for label, value := range n.Labels {
 			sum += maphash.Comparable(fingerprintSeed, node{id: n.ID, label: label, value: value})

@@ -96,6 +96,9 @@ type Node struct {
 	Labels map[string]string
 	// Abilities are the optional features that the node supports.
 	Abilities metasrvpb.AbilitySet
+	// LacksDataVersion reports whether the node's program doesn't support the data version of its
+	// cohort. Such a node gets no replica and no leader.
+	LacksDataVersion bool
 	// SharedStore is the store that the node uses, or 0.
 	SharedStore metasrv.StoreID
 	// DiskMB is the size of the node's disk, and DiskUsedMB the used part. A DiskMB of 0 means that

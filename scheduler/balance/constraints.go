@@ -13,6 +13,7 @@ func (c *Cluster) toPlacementCluster() *placement.Cluster {
 	for i, n := range c.Nodes {
 		nodes[i] = placement.Node{
 			Labels: n.Labels, Abilities: n.Abilities, SharedStore: n.SharedStore, Available: n.Live, Disk: n.DiskMB, DiskUsed: n.DiskUsedMB, Capacity: n.Throughput,
+			LacksDataVersion: n.LacksDataVersion,
 		}
 	}
 	return placement.New(nodes, c.Rules)

@@ -88,7 +88,7 @@ func (p *plan) classify(nodes []int) (classes [][]int) {
 		for _, level := range levels {
 			domains = binary.AppendVarint(domains, int64(level[i]))
 		}
-		class := nodeClass{string(rules), string(domains), n.Abilities, n.SharedStore, p.isRestricted(i)}
+		class := nodeClass{string(rules), string(domains), n.Abilities, n.SharedStore, n.LacksDataVersion || p.isRestricted(i)}
 		if _, known := positions[class]; !known {
 			positions[class] = len(classes)
 			classes = append(classes, nil)

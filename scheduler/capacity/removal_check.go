@@ -34,6 +34,7 @@ func (l *Loop) whyNotRemovable(ctx context.Context, settings decision.Settings, 
 		info, reserved := s.Record.GetInfo(), throughputOf(placed[uint64(s.ID)].Reserved)
 		n := placement.Node{Labels: info.GetLabels(), Available: isLive(s) && !isLeaving(s.Record), Draining: isLeaving(s.Record)}
 		n.Abilities, n.SharedStore = metasrvpb.AbilitiesOf(info.GetAbilities()...), metasrv.StoreID(info.GetSharedStoreId())
+		n.LacksDataVersion = s.LacksDataVersion
 		t.nodeIndexByID[s.ID], bare = i, append(bare, n)
 		n.Disk, n.DiskUsed = float64(info.GetCapacity().GetDiskBytes()), float64(s.Stat.GetDiskUsedBytes())
 		n.Capacity, n.Reserved, n.Used = capacityOf(s), reserved, reserved.Max(placement.Throughput{RCUs: s.ReadLoad, WCUs: s.Rates.WCUs})

@@ -66,6 +66,10 @@ func placeInGroups(
 			refusal, forbidden = metasrv.ErrNodeLacksAbility, fmt.Sprintf(". Node %d of group %q lacks %s", n.ID, g.Name, req.Abilities.MissingIn(n.Info).Phrase())
 			continue
 		}
+		if k := slices.IndexFunc(live, func(i int) bool { return loads[i].LacksDataVersion }); k >= 0 {
+			forbidden = fmt.Sprintf(". Node %d of group %q lacks the data version of its cohort", loads[live[k]].ID, g.Name)
+			continue
+		}
 		load := loads[live[writer]]
 		load.Grouped = false
 		writers = append(writers, load)

@@ -79,7 +79,7 @@ type Counter struct {
 	routeCounts
 	revision uint64
 	arrivals recentReplicaCounter
-	// nodesRevision is the revision of the latest change of a node record.
+	// nodesRevision is the revision of the latest change of a node record or a cohort record.
 	nodesRevision uint64
 }
 
@@ -173,7 +173,7 @@ func (p *Counter) applyRevisions(revisions []state.Revision, last uint64) error 
 				touched[id] = true
 			}
 			switch n := len(routes); {
-			case strings.HasPrefix(c.Key, heartbeat.NodePrefix):
+			case strings.HasPrefix(c.Key, heartbeat.NodePrefix), strings.HasPrefix(c.Key, heartbeat.CohortPrefix):
 				p.nodesRevision = r.Number
 			case n > 0 && routes[n-1].Key == c.Key:
 				routes[n-1].Value = c.Value
@@ -284,6 +284,7 @@ func (p Counts) Load(status heartbeat.NodeStatus) scheduler.NodeLoad {
 	if status.Fault.Suspect && status.Fault.BlocksRequests() && load.State == metasrvpb.NodeState_NODE_STATE_LIVE {
 		load.State = metasrvpb.NodeState_NODE_STATE_SUSPECT // not even a last resort for a new table
 	}
+	load.LacksDataVersion = status.LacksDataVersion
 	n := p[uint64(status.ID)]
 	load.Replicas, load.Leaders = n.Replicas, n.Leaders
 	load.ReservedRCUs, load.ReservedWCUs = n.Reserved.RCUs, n.Reserved.WCUs

@@ -12,9 +12,9 @@ import (
 	"github.com/metasrv/metasrv/router"
 )
 
-// StoreNodes returns the datanodes that reach store and are not stopping, sorted by id. Nodes that
-// keep crashing count only if there are no others. The caller must not modify the result. Tracker
-// must be set.
+// StoreNodes returns the datanodes that reach store, support its data version and are not stopping,
+// sorted by id. Nodes that keep crashing count only if there are no others. The caller must not
+// modify the result. Tracker must be set.
 func (c *Cluster) StoreNodes(store metasrv.StoreID) []heartbeat.NodeStatus {
 	if c.storeNodes != nil {
 		return c.storeNodes[store]
@@ -25,6 +25,9 @@ func (c *Cluster) StoreNodes(store metasrv.StoreID) []heartbeat.NodeStatus {
 	for _, s := range statuses {
 		own := metasrv.StoreID(s.Record.GetInfo().GetSharedStoreId())
 		if own == 0 || s.State != metasrvpb.NodeState_NODE_STATE_LIVE || !s.Connected || !s.StoppingSince.IsZero() || c.Tracker.HasFailed(s.ID, c.Now) {
+			continue
+		}
+		if s.LacksDataVersion && !heartbeat.MayOpenRestoredRegions(c.View, s.ID) {
 			continue
 		}
 		switch symptom := c.verdict.WorstSymptom(nodehealth.Party{Node: s.ID}); {

@@ -33,6 +33,9 @@ type Node struct {
 	Draining bool
 	// Abilities are the optional features that the node supports.
 	Abilities metasrvpb.AbilitySet
+	// LacksDataVersion reports whether the node's program doesn't support the data version of its
+	// cohort. Such a node supports no region.
+	LacksDataVersion bool
 	// SharedStore is the store that the node uses, or 0.
 	SharedStore metasrv.StoreID
 	// Disk is the size of the node's disk, or 0 if it is unknown. DiskUsed has the same unit.
@@ -43,9 +46,9 @@ type Node struct {
 	Capacity, Reserved, Used Throughput
 }
 
-// supports reports whether n has the abilities and the store that r requires.
+// supports reports whether n has the abilities, the store and the data version that r requires.
 func (n *Node) supports(r *Region) bool {
-	return r.Abilities&^n.Abilities == 0 && r.SharedStore == n.SharedStore
+	return r.Abilities&^n.Abilities == 0 && r.SharedStore == n.SharedStore && !n.LacksDataVersion
 }
 
 // IsOverbooked reports whether the node's reserved throughput exceeds its capacity.

@@ -30,8 +30,8 @@ const (
 	DiskSpace
 	// NotDraining requires a node to be neither draining nor drained.
 	NotDraining
-	// Abilities requires a node to have the abilities and the store that the region's table
-	// requires.
+	// Abilities requires a node to have the abilities, the store and the data version that the
+	// region's table requires.
 	Abilities
 )
 
@@ -59,7 +59,7 @@ var violationTexts = [...]string{
 	"a placement rule doesn't let it lead", "a placement rule spreads the replicas wider",
 	"it reports no capacity for the reservation", "its capacity is reserved or used", "its disk would be above 85 %",
 	"a placement rule forbids it", "its disk would be full", "it is drained, or being drained",
-	"it lacks an ability that the table requires",
+	"it lacks an ability that the table requires, or its data version",
 }
 
 // String describes each constraint in c as a violation, most important first.

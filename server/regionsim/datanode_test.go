@@ -57,6 +57,7 @@ type datanode struct {
 	zone string
 	// oldRelease is set if the node can't describe its replicas, like those of earlier releases.
 	oldRelease bool
+	program    program
 	// name and port are the address of the next process. dead is set if the node never starts
 	// again.
 	name string

@@ -1,6 +1,7 @@
 package regionsim
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -87,7 +88,7 @@ func (p *process) connect() {
 		Peer: &metasrvpb.Peer{Id: p.n.id, Addr: p.addr},
 		NodeInfo: &metasrvpb.NodeInfo{
 			Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, StorageUuid: p.disk.storage, Group: p.n.group, Capacity: p.n.capacity,
-			Labels: p.n.labels(), Build: p.n.build,
+			Labels: p.n.labels(), Build: cmp.Or(p.n.build, p.n.program.build()), DataVersions: p.n.program.versions.Proto(),
 		},
 		Interval: time.Second, Collect: p.collect, OnInstruction: p.instruct, InstructionWorkers: 4, Keeper: p.keeper,
 		OnInSyncResult: p.manager.HandleInSyncResult, OnRegistered: p.begin,
@@ -176,6 +177,7 @@ func (p *process) collect(context.Context) (client.HeartbeatReport, error) {
 		p.n.lastReport = time.Now()
 	}
 	p.reportGroup(&report)
+	report.Program = p.n.program.report()
 	p.reportBlocked(&report)
 	if time.Now().Before(p.disk.archivedAt) {
 		report.NodeStat.Rollbacks = uint32(len(p.disk.rollbacks))

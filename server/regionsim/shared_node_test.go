@@ -48,8 +48,9 @@ type sharedNode struct {
 	openDelay time.Duration
 	openErr   error
 	// build is the build of the next process. needs, if set, is why it can't open regions.
-	build string
-	needs *metasrvpb.BlockedReplica
+	build   string
+	needs   *metasrvpb.BlockedReplica
+	program program
 }
 
 // sharedProcess is one process of a sharedNode. It implements shared.Engine and shared.Creator.
@@ -95,6 +96,7 @@ func (n *sharedNode) start() {
 	cfg.Metasrv.DialOptions = append(cfg.Metasrv.DialOptions, grpc.WithChainStreamInterceptor(p.reportBlocked))
 	cfg.Build = n.build
 	cfg.Addr, cfg.Keeper, cfg.Labels = n.ip()+":1", p.keeper, map[string]string{"side": fmt.Sprint(n.id % 2), "zone": string(rune('a' + n.id%3))}
+	cfg.DataVersions = n.program.versions
 	cfg.Capacity = &metasrvpb.Capacity{RcusPerSecond: 100, WcusPerSecond: 100, CcusPerSecond: 1000}
 	cfg.FillNodeStat = func(_ context.Context, stat *metasrvpb.NodeStat) {
 		stat.CpuUsage, stat.Load, stat.MemoryUsedBytes = 0, 0, 0

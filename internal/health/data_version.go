@@ -1,0 +1,30 @@
+package health
+
+import (
+	"fmt"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/plural"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// KindUnsupportedDataVersion is the kind of NodeLacksDataVersion.
+const KindUnsupportedDataVersion = "unsupported_data_version"
+
+// NodeLacksDataVersion describes a datanode whose program doesn't support the data version of its
+// cohort. build is a build that supports the version, or "". otherNodeCount is the number of other
+// such datanodes.
+func NodeLacksDataVersion(node metasrv.NodeID, supported *metasrvpb.DataVersionRange, version uint32, build string, otherNodeCount int) Problem {
+	text := fmt.Sprintf("node %d gets no replicas, because its program supports only data %s, and its cohort uses version %d", node, supported.Phrase(), version)
+	if otherNodeCount > 0 {
+		text += ". A data version is missing on " + plural.Count(uint64(otherNodeCount), "more node")
+	}
+	advice := fmt.Sprintf("Restart the datanode with a build that supports data version %d", version)
+	if build != "" {
+		advice += fmt.Sprintf(", such as %.100q", build)
+	}
+	return notice(KindUnsupportedDataVersion, "%s", text).
+		suchAs(nodeSubject(node)).
+		advise(advice).
+		drain("Or take the datanode out", node)
+}
