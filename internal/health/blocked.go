@@ -14,7 +14,7 @@ func ReplicasBlocked(all []nodehealth.Blocked) Problem {
 	case first.NeededVersion != 0:
 		advice = fmt.Sprintf("Finish or roll back the upgrade of the program, so that node %d runs %s", first.Node, first.Need())
 	case first.IsLocal():
-		advice = fmt.Sprintf("Compare the settings of node %d with the other nodes, and look at its disk and its log. "+
+		advice = fmt.Sprintf("Compare the flags and the environment of node %d with the other nodes, and read its log. "+
 			"The replica gets a snapshot from its leader by itself", first.Node)
 	}
 	others := alsoAffected(all[1:], func(b nodehealth.Blocked) string { return fmt.Sprintf("region %s on node %d", b.Region, b.Node) })

@@ -113,7 +113,7 @@ type BlockedRegion struct {
 // Remedy tells an operator what makes the region serve again. It has no final period.
 func (r BlockedRegion) Remedy() string {
 	if r.IsLocal() {
-		return fmt.Sprintf("Give node %d its earlier settings, or look at its disk and its log. Then restart it", r.Node)
+		return fmt.Sprintf("Restart node %d with its earlier flags and environment. Once the region serves, stop it in order, which saves the state", r.Node)
 	}
 	where := fmt.Sprintf("a datanode of shared store %d", r.SharedStore)
 	if r.SharedStore == 0 {
@@ -123,5 +123,5 @@ func (r BlockedRegion) Remedy() string {
 	if r.NeededVersion > r.HighestVersion { // the program is too old, so no upgrade is left to repeat
 		return text
 	}
-	return text + ", and wait until the region serves. Stop that node in order, which saves the state. Then upgrade again"
+	return text + ", and wait until the region serves or needs another build. Stop that node in order, which saves the state. Then upgrade again"
 }

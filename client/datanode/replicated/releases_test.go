@@ -136,11 +136,11 @@ func (c *releaseCluster) runNode(ctx context.Context, cfg Config) error {
 	case memoryKind:
 		return Run(ctx, cfg, r.newMachine)
 	case sharedKind:
-		store := storetest.Intercept(&c.store, func(context.Context, storetest.Call) error {
+		store := storetest.Intercept(&c.store, func(_ context.Context, call storetest.Call) error {
 			if c.nodes[cfg.ID-1].crashed.Load() {
 				return net.ErrClosed
 			}
-			return nil
+			return call.Do()
 		})
 		return RunShared(ctx, cfg, store, r.newMachine)
 	}
@@ -254,8 +254,7 @@ func (c *releaseCluster) keepsReplicas() func() {
 	}
 }
 
-// wantStatus waits until a problem or a notice has all parts, and none blames a disk for builds that
-// differ.
+// wantStatus waits until a problem or a notice has all parts, and none blames a disk.
 func (c *releaseCluster) wantStatus(parts ...string) {
 	c.t.Helper()
 	var text string
@@ -265,8 +264,7 @@ func (c *releaseCluster) wantStatus(parts ...string) {
 		status, err := c.Metasrv().Cluster().Status(c.t.Context(), &metasrvpb.StatusRequest{})
 		c.must(err)
 		text = fmt.Sprint(health.GetDetails(), status.GetNotices())
-		blamesDisk := strings.Contains(text, "disk") && !strings.Contains(text, "its own build")
-		if !blamesDisk && !slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(text, part) }) {
+		if !strings.Contains(text, "disk") && !slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(text, part) }) {
 			return
 		}
 		time.Sleep(time.Second)
