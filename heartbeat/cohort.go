@@ -40,7 +40,7 @@ func MayOpenRestoredRegions(v state.View, id metasrv.NodeID) bool {
 	return registry.MayOpenRestoredRegions(v, id)
 }
 
-// addDataVersion compares a datanode's program with its cohort. hasCohorts is registry.AnyCohort(v).
+// addDataVersion compares a datanode's program with its cohort. hasCohorts is AnyCohort(v).
 func (s *NodeStatus) addDataVersion(v state.View, hasCohorts bool) {
 	if s.Role != metasrvpb.NodeRole_NODE_ROLE_DATANODE {
 		return

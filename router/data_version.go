@@ -34,8 +34,8 @@ func checkPlannedDataVersions(v state.View, cmd *storagepb.CreateTable) error {
 	return nil
 }
 
-// checkSourceDataVersions returns ErrNodeLacksAbility if a source of rep has a replica on a node that
-// lacks the data version of its cohort. That node would get replicas of the new regions.
+// checkSourceDataVersions returns ErrNodeLacksAbility if a source of rep has a replica on a node
+// that lacks the data version of its cohort. That node would get replicas of the new regions.
 func checkSourceDataVersions(v state.View, route *storagepb.RouteRecord, rep *storagepb.Repartition) error {
 	supports := map[uint64]bool{}
 	for region, replica := range allReplicas(route) {

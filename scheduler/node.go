@@ -20,8 +20,8 @@ type NodeLoad struct {
 	Grouped bool
 	// Draining is true if the node is draining or drained, and so accepts no new replicas.
 	Draining bool
-	// LacksDataVersion is true if the node's program doesn't support the data version of its cohort.
-	// Such a node accepts no new replicas.
+	// LacksDataVersion is true if the node's program doesn't support the data version of its
+	// cohort. Such a node accepts no new replicas.
 	LacksDataVersion bool
 	// Unable is true if the node recently failed to execute instructions. Other nodes are
 	// preferred.

@@ -1,5 +1,5 @@
-// Package cohorts decides when the data version of a cohort of datanodes rises, and raises it on the
-// metasrv leader. Package heartbeat has the records, and checks each rise again when it is applied.
+// Package cohorts decides when the data version of a cohort of datanodes rises, and raises it on
+// the metasrv leader. Package heartbeat has the records, and checks each rise again.
 //
 // The version rises to the highest one that all datanodes of the cohort support, unless an operator
 // holds it. Nodes that are down count, and drained nodes without replicas don't. After a restore,

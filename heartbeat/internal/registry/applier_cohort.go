@@ -54,8 +54,8 @@ func checkCohortSupports(v state.View, cohort Cohort, cmd *storagepb.RaiseDataVe
 	return nil
 }
 
-// holdDataVersion applies the HOLD_DATA_VERSION command. It returns ErrInvalidArgument if the cohort
-// has passed the version.
+// holdDataVersion applies the HOLD_DATA_VERSION command. It returns ErrInvalidArgument if the
+// cohort has passed the version.
 func holdDataVersion(tx state.Tx, cmd *storagepb.HoldDataVersion) (*storagepb.HoldDataVersionResult, error) {
 	if len(cmd.Program) > MaxNodeInfoBytes {
 		return nil, metasrv.InvalidArgument("program", "has %d bytes, at most %d are allowed", len(cmd.Program), MaxNodeInfoBytes)
