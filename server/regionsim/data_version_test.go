@@ -144,18 +144,26 @@ func TestDataVersionBindsCreationAndMoves(t *testing.T) {
 	})
 }
 
-func TestDataVersionBindsRepairsAndTheBalancer(t *testing.T) {
+func TestDataVersionBindsTheBalancer(t *testing.T) {
+	suite.Simulation(t)
+	runScenario(t, 0, defaults, func(_ *testing.T, c *scenario) {
+		c.join(withLoadReports, supporting(1, 2))
+		regions := c.table("busy", 4, 1)
+		c.wantDataVersion(2)
+		c.join(withLoadReports)
+		c.join(withLoadReports, supporting(1, 2))
+		c.within(25*time.Minute, "node 3 leads half of the regions", func() bool { return c.ledBy(regions)[3] == 2 })
+	})
+}
+
+func TestDataVersionBindsRepairs(t *testing.T) {
 	suite.Simulation(t)
 	runScenario(t, 0, defaults, func(t *testing.T, c *scenario) {
-		c.join(withLoadReports, supporting(1, 2))
-		failed := c.join(withLoadReports, supporting(1, 2))
-		regions := c.table("busy", 4, 2)
+		c.join(supporting(1, 2))
+		failed := c.join(supporting(1, 2))
+		regions := c.table("t", 1, 2)
 		c.wantDataVersion(2)
-		old := c.join(withLoadReports)
-		time.Sleep(25 * time.Minute)
-		if started := c.procedures(&metasrvpb.ListProceduresRequest{Ended: true, NodeId: old.id}); len(started) > 0 {
-			t.Fatalf("the balancer has started %v", started)
-		}
+		old := c.join()
 		c.bringDown(failed)
 		time.Sleep(15 * time.Minute)
 		if old.has(regions[0]) {
@@ -209,7 +217,7 @@ func TestDataVersionOfASharedStoreAfterARebuild(t *testing.T) {
 		c.awaitMetasrv()
 		(&fault{cluster: c.cluster}).raiseVersion()
 		time.Sleep(3 * lease)
-		c.confirm(false)
 		c.awaitSharedWrites()
+		c.wantDataVersion(1)
 	})
 }
