@@ -79,10 +79,10 @@ func (b *build) agreesWith(peer string, versions datanode.DataVersions) bool {
 
 func (b *build) lowestVersion() uint32 { return max(1, b.versions.Lowest) }
 
-// versionToLog returns the data version of a region's next entry. pool is the one that metasrv has
+// versionToLog returns the data version of a region's next entry. cohort is the one that metasrv has
 // named.
-func (b *build) versionToLog(region, pool uint32) uint32 {
-	return max(1, region, min(pool, b.versions.Highest))
+func (b *build) versionToLog(region, cohort uint32) uint32 {
+	return max(1, region, min(cohort, b.versions.Highest))
 }
 
 // stamp says in an entry who has logged it, and under which data version.

@@ -31,10 +31,10 @@ type objectEngine struct {
 	stopBegan, saving context.Context
 	// closing has the regions that store their last objects.
 	closing sync.WaitGroup
-	// poolVersion returns the data version that metasrv has named. dataVersion is the highest one
+	// cohortVersion returns the data version that metasrv has named. dataVersion is the highest one
 	// that a region has had.
-	poolVersion func() uint32
-	dataVersion atomic.Uint64
+	cohortVersion func() uint32
+	dataVersion   atomic.Uint64
 }
 
 func (e *objectEngine) logConfig(info shared.RegionInfo) objectlog.Config {

@@ -75,7 +75,7 @@ func (r *sharedRegion) recordOutcomes(ctx context.Context) error {
 }
 
 func (r *sharedRegion) dataVersionToLog() uint32 {
-	return r.engine.build.versionToLog(r.progress.version, r.engine.poolVersion())
+	return r.engine.build.versionToLog(r.progress.version, r.engine.cohortVersion())
 }
 
 func (r *sharedRegion) needsVersionEntry() bool {
