@@ -2,7 +2,9 @@ package kithistory
 
 import (
 	"errors"
+	"flag"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/metasrv/metasrv/internal/devtools/kitcluster"
@@ -17,6 +19,8 @@ const (
 	// upgradedNode changes from -released to -program.
 	upgradedNode = 1
 )
+
+var goesBack = flag.Bool("goes-back", false, "whether the datanode of -released can open a folder that -program has used")
 
 var allNodes = []int{0, 1, 2}
 
@@ -97,7 +101,23 @@ func (r *run) restart(node int) {
 }
 
 func (r *run) upgrade(int) {
-	if r.Released[upgradedNode] != "" {
+	released := r.Released[upgradedNode]
+	if released == "" {
+		return
+	}
+	r.upgradeNode(upgradedNode)
+	if !*goesBack {
+		return
+	}
+	for _, end := range []func(int){r.restart, func(node int) { r.kill(0, node) }} {
+		must(r.t, r.AwaitInSync(r.t.Context()))
+		r.awaitProgress()
+		r.Released[upgradedNode] = released
+		end(upgradedNode)
+		must(r.t, r.AwaitInSync(r.t.Context()))
+		if strings.Contains(r.Nodes[upgradedNode].Output(), "is not served") {
+			r.t.Fatalf("the release has not opened the whole folder: %s", r.Nodes[upgradedNode].Tail())
+		}
 		r.upgradeNode(upgradedNode)
 	}
 }
