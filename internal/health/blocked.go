@@ -13,6 +13,9 @@ func ReplicasBlocked(all []nodehealth.Blocked) Problem {
 	switch {
 	case first.NeededVersion != 0:
 		advice = fmt.Sprintf("Finish or roll back the upgrade of the program, so that node %d runs %s", first.Node, first.Need())
+	case first.NeededBuild == "":
+		advice = fmt.Sprintf("Don't upgrade further nodes while this lasts. A leader on the kit of 0.4.0 may lack a snapshot for the replica. "+
+			"Then roll node %d back, and ship the current kit without new rules first", first.Node)
 	case first.IsLocal():
 		advice = fmt.Sprintf("Compare the flags and the environment of node %d with the other nodes, and read its log. "+
 			"The replica gets a snapshot from its leader by itself", first.Node)

@@ -123,5 +123,8 @@ func (r BlockedRegion) Remedy() string {
 	if r.NeededVersion > r.HighestVersion { // the program is too old, so no upgrade is left to repeat
 		return text
 	}
+	if r.NeededVersion == 0 && r.NeededBuild == "" {
+		text += " (if it is built on the kit of 0.4.0, which saves nothing at a stop, build it again on the current kit)"
+	}
 	return text + ", and wait until the region serves or needs another build. Stop that node in order, which saves the state. Then upgrade again"
 }

@@ -113,8 +113,11 @@ func (r *replica) applyBatch() ([]*datanodepb.Entry, error) {
 		entries = entries[:i+1]
 	}
 	last = after + uint64(len(entries))
-	f := r.newReferee(after, last)
-	f.leads, f.replayThrough, f.acceptThrough = last <= r.ledThrough.Load(), r.replayThrough, r.acceptThrough
+	f := r.newChecker(after, last)
+	f.leads = last <= r.ledThrough.Load()
+	f.inGap = !f.leads && r.inGap.Load()
+	f.replayThrough = r.replayThrough
+	f.acceptThrough = r.acceptThrough
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	err = r.progress.apply(entries, r.backend.apply, f)
@@ -126,7 +129,7 @@ func (r *replica) applyBatch() ([]*datanodepb.Entry, error) {
 		return nil, r.fail(err) // before a query sees the state
 	}
 	if blocked != nil && blocked.NeededDataVersion == 0 && r.backend.keepPosition(r.progress.applied) != nil {
-		blocked.spoiled = true
+		blocked.inconsistent = true
 	}
 	r.publishState(f, blocked)
 	r.log.Evict(r.progress.applied.Seq)

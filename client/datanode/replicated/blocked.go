@@ -11,9 +11,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// spoiledPrefix begins the divergedFile of a blocked replica. The needed build and the cause follow,
+// inconsistentPrefix begins the divergedFile of a blocked replica. The needed build and the cause follow,
 // on a line each. Release 0.4.0 takes the replica for damaged.
-const spoiledPrefix = "the state must be replaced by a snapshot\n"
+const inconsistentPrefix = "the state must be replaced by a snapshot\n"
 
 // blockage is the reason why a program can't go on with a log. The replica keeps its files and
 // stores further entries, but serves no request.
@@ -23,8 +23,8 @@ type blockage struct {
 	seq uint64
 	// unrecorded is true if the outcome of that entry is not known.
 	unrecorded bool
-	// spoiled is true if the state has a wrong outcome. Only a snapshot ends that.
-	spoiled bool
+	// inconsistent is true if the state has a wrong outcome. Only a snapshot ends that.
+	inconsistent bool
 }
 
 func (b *blockage) Unwrap() error { return &b.BlockedError }
@@ -37,27 +37,32 @@ func asBlockage(err error) *blockage {
 
 // block keeps the replica from applying entries and from serving requests.
 func (r *replica) block(b *blockage) {
-	if old := r.blocked.Load(); old != nil && (old.spoiled || !b.spoiled) {
+	if old := r.blocked.Load(); old != nil && (old.inconsistent || !b.inconsistent) {
 		return
 	}
 	r.blocked.Store(b)
 	r.logger.Warn("replica is blocked; it keeps its files, and serves no request", "build", r.s.build.name, "reason", b.Error())
-	if !b.spoiled {
+	if !b.inconsistent {
 		return
 	}
-	if err := datanode.WriteFile(r.path(divergedFile), []byte(spoiledPrefix+b.NeededBuild+"\n"+b.Cause)); err != nil {
+	if err := datanode.WriteFile(r.path(divergedFile), []byte(inconsistentPrefix+b.NeededBuild+"\n"+b.Cause)); err != nil {
 		_ = r.fail(errors.Join(errDiverged, err))
 	}
 }
 
-// readSpoiled returns the blockage in the replica's divergedFile, or nil.
-func (r *replica) readSpoiled() *blockage {
+// markInconsistent blocks a replica whose state is wrong.
+func (r *replica) markInconsistent(neededBuild, cause string) {
+	r.block(&blockage{BlockedError: datanode.BlockedError{NeededBuild: neededBuild, Cause: cause}, inconsistent: true})
+}
+
+// readInconsistent returns the blockage in the replica's divergedFile, or nil.
+func (r *replica) readInconsistent() *blockage {
 	data, _ := os.ReadFile(r.path(divergedFile)) // checkIntact reports the error
-	text, ok := strings.CutPrefix(string(data), spoiledPrefix)
+	text, ok := strings.CutPrefix(string(data), inconsistentPrefix)
 	if !ok {
 		return nil
 	}
-	b := &blockage{spoiled: true}
+	b := &blockage{inconsistent: true}
 	b.NeededBuild, b.Cause, _ = strings.Cut(strings.ToValidUTF8(text, "?"), "\n")
 	return b
 }
@@ -65,7 +70,7 @@ func (r *replica) readSpoiled() *blockage {
 // unblockIfDecided ends a blockage whose write has got another outcome. r.compareMu is held.
 func (r *replica) unblockIfDecided() {
 	b := r.blocked.Load()
-	if b == nil || b.seq == 0 || b.spoiled || b.NeededDataVersion != 0 {
+	if b == nil || b.seq == 0 || b.inconsistent || b.NeededDataVersion != 0 {
 		return
 	}
 	recorded := r.history.Slice(b.seq-1, b.seq)

@@ -95,7 +95,7 @@ func (r *replica) readLog(after, last uint64, maxBytes int) (datanode.Position, 
 
 // checkIntact returns an error if the loaded state and the log may lack acknowledged writes.
 func (r *replica) checkIntact() error {
-	if reason, err := os.ReadFile(r.path(divergedFile)); !errors.Is(err, fs.ErrNotExist) && r.readSpoiled() == nil {
+	if reason, err := os.ReadFile(r.path(divergedFile)); !errors.Is(err, fs.ErrNotExist) && r.readInconsistent() == nil {
 		return cmp.Or(err, errors.New(string(reason)))
 	}
 	if r.log.EndLost() {

@@ -126,7 +126,9 @@ func (b *diskBackend) followEngine(p *progress) error {
 	case !b.r.log.Has(applied) || !b.r.log.Has(p.applied):
 		err = fmt.Errorf("%w: it lacks some of the entries %d to %d", sharedlog.ErrDamaged, p.applied.Seq+1, applied.Seq)
 	default:
-		err = p.replay(b.r.ctx, b.r.log.Read, applied.Seq, skipWrites, &referee{recorded: b.r.history.Slice(p.applied.Seq, applied.Seq)})
+		f := &outcomeChecker{recorded: b.r.history.Slice(p.applied.Seq, applied.Seq)}
+		err = p.replay(b.r.ctx, b.r.log.Read, applied.Seq, skipWrites, f)
+		b.r.lost.Store(f.lost)
 	}
 	if err != nil && b.r.acceptsLoss() {
 		p.applied, p.refusals = applied, refusals{after: applied.Seq}

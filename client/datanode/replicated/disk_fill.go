@@ -13,7 +13,8 @@ import (
 )
 
 // diskCopy is the state of a target, which loads its rows from a snapshot of each source, and then
-// applies the writes to its keys. It also applies uncommitted entries, because it can start again.
+// applies the writes to its keys. If it learns no outcomes, it applies uncommitted entries too,
+// because it can start again.
 type diskCopy struct {
 	// cursors has the progress in each source, or nil without a usable copy.
 	cursors []progress
@@ -93,7 +94,7 @@ func (b *diskBackend) followSources(ctx context.Context, sources []source, keep 
 	for i, s := range sources {
 		s.pinLog(sendTimeout)
 		cursor := &b.copy.cursors[i]
-		if err := s.replay(ctx, cursor, s.LogEnd().Seq, apply); err != nil {
+		if err := s.replay(ctx, cursor, s.LogEnd().Seq, apply, true); err != nil {
 			return fmt.Errorf("copy the log of region %s: %w", s.info.Region, err)
 		}
 		if cursor.refusals.last() > s.applied().Seq {

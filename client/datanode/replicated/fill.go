@@ -170,15 +170,17 @@ func (r *replica) versionOf(p *frozenProgress) uint32 {
 	return cmp.Or(p.version, r.s.build.lowestVersion())
 }
 
-// replay applies the source's log to a copy, up to last. If another build has logged a write, it
-// waits for the outcome.
-func (s source) replay(ctx context.Context, p *progress, last uint64, to applier) error {
+// replay applies the source's log to a copy, up to last. With waits, it first waits briefly for each
+// outcome. If another build has logged a write, it always waits, and for longer.
+func (s source) replay(ctx context.Context, p *progress, last uint64, to applier, waits bool) error {
 	for began := time.Now(); ; s.awaitSettled(ctx) {
-		err := cmp.Or(s.checkNotBlocked(), p.replay(ctx, s.readLog, last, to, s.newReferee(p.applied.Seq, last)))
+		f := s.newChecker(p.applied.Seq, last)
+		f.waits = waits && time.Since(began) < commitTimeout
+		err := cmp.Or(s.checkNotBlocked(), p.replay(ctx, s.readLog, last, to, f))
 		if b := asBlockage(err); b == nil || !b.unrecorded || time.Since(began) > outcomeTimeout {
 			return err
 		}
-		sleep.For(ctx, commitPollInterval)
+		sleep.For(ctx, time.Millisecond)
 	}
 }
 

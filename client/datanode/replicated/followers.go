@@ -47,5 +47,7 @@ func (r *replica) noteFollower(node uint64, info followerInfo) {
 			differs = differs || known && !r.s.build.agreesWith(other.build, *other.versions)
 		}
 	}
-	f.haveOtherBuild.Store(differs)
+	if !f.haveOtherBuild.Swap(differs) && differs && r.applied().Seq > r.replayThrough {
+		r.urgent.Add(1) // the last writes were applied as if all builds agreed
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"log/slog"
 	"maps"
@@ -96,6 +97,10 @@ func (f faultyCounters) Query(key string, query []byte) ([]byte, error) {
 		return nil, err
 	}
 	return f.counters.Query(key, query)
+}
+
+func (f faultyCounters) Snapshot(w io.Writer) error {
+	return cmp.Or(f.before("Snapshot"), f.counters.Snapshot(w))
 }
 
 func (f faultyCounters) CopyKeys(from StateMachine, keep func(string) bool) error {

@@ -113,7 +113,7 @@ func (m *memoryMachine) restore(header *datanodepb.SnapshotHeader, data io.Reade
 		return nil
 	}
 	if author := header.GetBuild(); author != m.build.name && !errors.Is(err, ErrEngineFailed) {
-		cause := fmt.Sprintf("the program can't read the snapshot of another build: %.200q", err)
+		cause := fmt.Sprintf("the program can't read the snapshot of another build, so only a release that knows this format can follow that one: %.150q", err)
 		return errors.Join(&blockage{BlockedError: datanode.BlockedError{NeededBuild: author, Cause: cause}}, m.close())
 	}
 	return errors.Join(fmt.Errorf("StateMachine.Restore: %w", err), m.close())

@@ -82,7 +82,7 @@ func (b *memoryBackend) holdState(ctx context.Context, i int, s source) (heldSta
 	if s.ctx.Err() != nil {
 		return heldState{}, context.Cause(s.ctx)
 	}
-	state, err := b.loadState(i, s.info.Dir, func(p *progress, to applier) error { return s.replay(ctx, p, s.end.Seq, to) })
+	state, err := b.loadState(i, s.info.Dir, func(p *progress, to applier) error { return s.replay(ctx, p, s.end.Seq, to, false) })
 	if err == nil {
 		if err = s.checkRefusals(state.frozenProgress); err != nil {
 			err = errors.Join(err, state.release())

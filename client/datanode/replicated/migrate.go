@@ -137,7 +137,7 @@ func (r *replica) legacySourceEnds() (ends []datanode.Position, err error) {
 func (b *memoryBackend) loadLegacySource(ctx context.Context, i int) (state heldState, err error) {
 	dir := b.r.legacySourceDir(i)
 	err = withLegacyLog(dir, func(l legacyLog) (err error) {
-		state, err = b.loadState(i, dir, func(p *progress, to applier) error { return p.replay(ctx, l.read, l.end.Seq, to, &referee{}) })
+		state, err = b.loadState(i, dir, func(p *progress, to applier) error { return p.replay(ctx, l.read, l.end.Seq, to, &outcomeChecker{}) })
 		return err
 	})
 	return state, err

@@ -19,16 +19,20 @@ type outcomeState struct {
 	// compareMu is held to change history or the state's outcomes, and to compare the two.
 	compareMu sync.Mutex
 	// The replica decides the entries up to ledThrough as the region leader, and those up to
-	// freeThrough because its leader names no outcomes for them.
-	ledThrough, freeThrough atomic.Uint64
-	// replayThrough and acceptThrough are for the referee. They are set when the replica opens.
+	// decideThrough because its leader names no outcomes for them.
+	ledThrough, decideThrough atomic.Uint64
+	// inGap and lost are as in the outcomeChecker.
+	inGap atomic.Bool
+	lost  atomic.Uint64
+	// replayThrough and acceptThrough are for the outcomeChecker. They are set when the replica opens.
 	replayThrough, acceptThrough uint64
 
-	// unconfirmed and doubtful are as in the referee. All in-sync replicas have recorded the outcomes
+	// unconfirmed and systemRefusal are as in the outcomeChecker. All in-sync replicas have recorded the outcomes
 	// up to confirmed.
-	unconfirmed, doubtful, confirmed atomic.Uint64
-	// mustSync is true while a follower has outcomes that must be durable before it responds.
-	mustSync atomic.Bool
+	unconfirmed, systemRefusal, confirmed atomic.Uint64
+	// urgent counts the changes of history that must be durable before a response. The first synced
+	// ones are.
+	urgent, synced atomic.Uint64
 	// leaderBuild is from the last Append. It is nil before the first one.
 	leaderBuild atomic.Pointer[string]
 }
@@ -39,16 +43,16 @@ func raise(n *atomic.Uint64, to uint64) {
 	}
 }
 
-// newReferee returns a referee for the entries that follow entry after, up to last.
-func (r *replica) newReferee(after, last uint64) *referee {
-	return &referee{
+// newChecker returns an outcomeChecker for the entries that follow entry after, up to last.
+func (r *replica) newChecker(after, last uint64) *outcomeChecker {
+	return &outcomeChecker{
 		build: &r.s.build, nameOf: r.s.storage.journal.BuildName, recorded: r.history.Slice(after, last), stopsAtOnce: r.s.storage.engine == nil,
 	}
 }
 
 // applicable returns the last entry that the replica can apply.
 func (r *replica) applicable() uint64 {
-	return min(r.committed.Load(), max(r.history.Last().Seq, r.ledThrough.Load(), r.freeThrough.Load()))
+	return min(r.committed.Load(), max(r.history.Last().Seq, r.ledThrough.Load(), r.decideThrough.Load()))
 }
 
 // alignOutcomes makes the history fit a state that was just loaded, and its log.
@@ -66,24 +70,28 @@ func (r *replica) alignOutcomes() {
 
 // publishState records the outcomes of the entries that were just applied, and then lets requests
 // see the state. r.mu is held.
-func (r *replica) publishState(f *referee, blocked *blockage) {
+func (r *replica) publishState(f *outcomeChecker, blocked *blockage) {
 	r.compareMu.Lock()
 	defer r.compareMu.Unlock()
-	previous, state := r.applied().Seq, r.progress.freeze()
+	previous := r.applied().Seq
+	state := r.progress.freeze()
 	own := state.outcomes(previous)
 	own.Refusals = f.messages
 	switch {
-	case blocked != nil && (blocked.unrecorded || blocked.spoiled): // the build that can go on may decide otherwise
+	case blocked != nil && (blocked.unrecorded || blocked.inconsistent): // the build that can go on may decide otherwise
 	case previous < r.acceptThrough:
 		r.history.Put(own, state.applied)
-	case r.history.Extend(own, state.applied):
-		r.mustSync.Store(true)
+		r.urgent.Add(1)
+	case r.history.Last().Seq < state.applied.Seq:
+		if r.history.Extend(own, state.applied) || f.unconfirmed != 0 {
+			r.urgent.Add(1)
+		}
 	}
 	if f.leads {
 		r.s.storage.journal.Write()
 	}
 	raise(&r.unconfirmed, f.unconfirmed)
-	raise(&r.doubtful, f.doubtful)
+	raise(&r.systemRefusal, f.systemRefusal)
 	if blocked != nil {
 		r.block(blocked)
 	} else {
@@ -94,16 +102,13 @@ func (r *replica) publishState(f *referee, blocked *blockage) {
 
 // checkState blocks the replica if its state has another outcome than the recorded one.
 func (r *replica) checkState(state, recorded *datanodepb.Outcomes) {
-	seq := outcomes.FirstDifference(state, recorded)
-	if seq == 0 {
-		return
+	leader := *cmp.Or(r.leaderBuild.Load(), new(""))
+	if seq := outcomes.FirstDifference(state, recorded); seq != 0 {
+		r.markInconsistent(leader, fmt.Sprintf("write %d had another outcome here than on the region leader", seq))
 	}
-	b := &blockage{spoiled: true}
-	b.Cause = fmt.Sprintf("write %d had another outcome here than on the region leader", seq)
-	if leader := r.leaderBuild.Load(); leader != nil {
-		b.NeededBuild = *leader
+	if seq := r.lost.Load(); outcomes.Covers(recorded, seq) {
+		r.markInconsistent(leader, fmt.Sprintf("a crash has lost the outcome that write %d had here, and another build may have decided it", seq))
 	}
-	r.block(b)
 }
 
 // positionIn returns the last entry of o that the log has, up to matched.
@@ -114,18 +119,21 @@ func (r *replica) positionIn(o *datanodepb.Outcomes, matched uint64) (datanode.P
 // adoptLeaderOutcomes records the outcomes in a request, for the entries up to matched. The caller
 // has checked the leader's epoch.
 func (r *replica) adoptLeaderOutcomes(request *datanodepb.AppendRequest, matched uint64) error {
-	theirs, contacted := request.GetOutcomes(), r.noteLeaderBuild(request.GetBuild())
+	theirs := request.GetOutcomes()
+	contacted := r.noteLeaderBuild(request.GetBuild())
 	r.ledThrough.Store(0)
-	r.freeThrough.Store(0)
+	r.decideThrough.Store(0)
+	r.inGap.Store(false)
 	switch {
 	case theirs == nil: // from release 0.3.0
-		r.freeThrough.Store(matched)
+		r.decideThrough.Store(matched)
 		return nil
-	case request.GetOutcomesAreDoubtful():
-		r.freeThrough.Store(min(theirs.GetLastSequence(), matched))
+	case request.GetRecheckOutcomes():
+		r.decideThrough.Store(min(theirs.GetLastSequence(), matched))
 		return r.applyCommitted(matched)
 	case theirs.GetAfterSequence() > r.recordedThrough() && contacted: // a leader names all that it knows once it has noticed a restart
-		r.freeThrough.Store(min(theirs.GetAfterSequence(), matched))
+		r.inGap.Store(true)
+		r.decideThrough.Store(min(theirs.GetAfterSequence(), matched))
 		if err := r.applySome(); err != nil {
 			return err
 		}
@@ -139,9 +147,10 @@ func (r *replica) adoptLeaderOutcomes(request *datanodepb.AppendRequest, matched
 	}
 	r.compareMu.Lock()
 	defer r.compareMu.Unlock()
-	isNew, buildsDiffer := last.Seq > r.history.Last().Seq, !r.s.build.agreesWith(request.GetBuild(), datanode.DataVersions{})
+	isNew := last.Seq > r.history.Last().Seq
+	buildsDiffer := !r.s.build.agreesWith(request.GetBuild(), datanode.DataVersions{})
 	if r.history.Put(theirs, last) || isNew && buildsDiffer {
-		r.mustSync.Store(true)
+		r.urgent.Add(1)
 	}
 	raise(&r.committed, last.Seq)
 	r.checkState(r.current.Load().outcomes(theirs.GetAfterSequence()), theirs)
@@ -175,16 +184,17 @@ func (r *replica) saveOverruledWrites(theirs *datanodepb.Outcomes, last uint64) 
 	return nil
 }
 
-// syncOutcomes makes the outcomes durable for which the region leader waits.
+// syncOutcomes makes the outcomes durable that a client may be about to learn.
 func (r *replica) syncOutcomes() error {
-	if !r.mustSync.Swap(false) {
+	needed := r.urgent.Load()
+	if needed <= r.synced.Load() {
 		return nil
 	}
-	err := r.s.storage.journal.Sync()
-	if err != nil {
-		r.mustSync.Store(true)
+	if err := r.s.storage.journal.Sync(); err != nil {
+		return err
 	}
-	return err
+	raise(&r.synced, needed)
+	return nil
 }
 
 // compareWithFollower takes the outcomes that only the follower has recorded. It returns an error if
@@ -197,15 +207,22 @@ func (r *replica) compareWithFollower(p datanode.Progress, resp *datanodepb.Appe
 		return errors.Join(errDiverged, r.replaceLogByCheckpoint())
 	case resp.GetDiverged():
 		return errDiverged
-	case seq != 0 && p.InSync && r.blocked.Load() == nil:
-		r.diverge(fmt.Errorf("it has refused write %d, which node %d has applied", seq, p.Peer.GetId()))
-		return errDiverged
 	}
 	last, ok := r.positionIn(theirs, resp.GetAck().GetLogSequence())
 	r.compareMu.Lock()
 	defer r.compareMu.Unlock()
+	if seq != 0 && p.InSync && r.blocked.Load() == nil {
+		cause := fmt.Sprintf("it has refused write %d, which node %d has applied", seq, p.Peer.GetId())
+		if resp.GetBuild() == r.s.build.name {
+			r.diverge(errors.New(cause))
+			return errDiverged
+		}
+		r.markInconsistent(resp.GetBuild(), cause) // a follower of release 0.4.0 decides by itself
+		r.history.Put(theirs, last)
+	}
 	if own := r.history.Last().Seq; ok && p.Required && theirs.GetAfterSequence() <= own && own < last.Seq {
 		r.history.Extend(theirs, last)
+		r.urgent.Add(1)
 		r.checkState(r.current.Load().outcomes(own), theirs)
 		r.unblockIfDecided()
 	}
@@ -224,7 +241,7 @@ func (r *replica) confirmOutcomes(ctx context.Context) error {
 		return context.Cause(r.ctx)
 	}
 	synced := make(chan error, 1)
-	go func() { synced <- r.s.storage.journal.Sync() }()
+	go func() { synced <- r.syncOutcomes() }()
 	err := r.s.node.AwaitFollowers(ctx, r.info.Region)
 	if errors.Is(err, datanode.ErrFollowerFailed) { // only a write takes a follower out of the in-sync set
 		err = r.appendEmptyEntry(ctx)

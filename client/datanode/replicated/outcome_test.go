@@ -120,6 +120,58 @@ func TestFailoverToAnotherBuildKeepsEachOutcome(t *testing.T) {
 	}
 }
 
+// The leader's engine has applied a write, and crashes before any other replica learns that.
+func TestEngineThatIsAheadGivesWayToItsSuccessor(t *testing.T) {
+	suite.Simulation(t)
+	for name, recorded := range map[string]bool{"recorded": true, "unrecorded": false} {
+		t.Run(name, func(t *testing.T) {
+			simulateReleases(t, []string{diskKind}, strict, func(t *testing.T, c *releaseCluster) {
+				n := c.nodes[0]
+				c.switchTo(release{build: lenient.build, hasLog: true}, inOrder, n)
+				c.lead(n)
+				c.count(1, nil)
+				n.faults.set("Batch", func() error {
+					c.net.Cut(n.ip)
+					return nil
+				})
+				var writer sync.WaitGroup
+				writer.Go(func() { c.wantRefused(strict) })
+				time.Sleep(500 * time.Millisecond)
+				c.kill(n)
+				if !recorded {
+					c.must(os.Remove(filepath.Join(n.dir, journalFile)))
+				}
+				n.faults.set("Batch", nil)
+				c.net.Heal(n.ip)
+				writer.Wait()
+				c.start(n)
+				time.Sleep(time.Minute)
+				c.wantEverywhere(1)
+			})
+		})
+	}
+}
+
+// The leader has got a snapshot, and has released its log. A follower has that log, but no outcomes.
+func TestLeaderNamesOutcomesBeforeItsLog(t *testing.T) {
+	suite.Simulation(t)
+	simulateReleases(t, []string{memoryKind}, lenient, func(t *testing.T, c *releaseCluster) {
+		c.lead(c.nodes[2])
+		c.count(3, disputed)
+		withoutOutcomes := func(n *node) {
+			c.kill(n)
+			c.must(os.Remove(filepath.Join(n.dir, journalFile)))
+		}
+		sameBuild := release{build: lenient.build, refusesFrom: 1}
+		c.switchTo(sameBuild, withoutOutcomes, c.nodes[0])
+		c.lead(c.nodes[0])
+		c.switchTo(sameBuild, withoutOutcomes, c.nodes[1])
+		c.count(1, nil)
+		time.Sleep(10 * time.Second)
+		c.wantEverywhere(4)
+	})
+}
+
 // The followers can't apply what the leader accepts. They stay in sync, so the region takes writes.
 func TestCanaryNeitherStopsItsRegionNorCopiesItAgainAndAgain(t *testing.T) {
 	suite.Simulation(t)
@@ -143,7 +195,7 @@ func TestCanaryNeitherStopsItsRegionNorCopiesItAgainAndAgain(t *testing.T) {
 }
 
 // With the same build, an engine gets whole batches, and can't take the later writes back.
-func TestSpoiledEngineGetsASnapshot(t *testing.T) {
+func TestInconsistentEngineGetsASnapshot(t *testing.T) {
 	suite.Simulation(t)
 	simulateReleases(t, []string{diskKind}, strict, func(t *testing.T, c *releaseCluster) {
 		defer c.keepsReplicas()()
@@ -157,7 +209,7 @@ func TestSpoiledEngineGetsASnapshot(t *testing.T) {
 				c.count(1, [][]byte{nil, disputed}[i%2])
 			})
 		}
-		testwait.Poller{Timeout: 5 * time.Second, Interval: time.Millisecond}.Until(t, "a follower is spoiled", func() bool {
+		testwait.Poller{Timeout: 5 * time.Second, Interval: time.Millisecond}.Until(t, "a follower is inconsistent", func() bool {
 			markers, _ := filepath.Glob(filepath.Join(c.nodes[1].dir, "region-*", divergedFile))
 			return len(markers) > 0
 		})
@@ -196,9 +248,22 @@ func TestUnreadableSnapshotOfAnotherBuildIsKept(t *testing.T) {
 
 func TestSplitBetweenBuildsKeepsARefusal(t *testing.T) {
 	suite.Simulation(t)
+	for _, leader := range []release{strict, {build: lenient.build, refusesFrom: 1}} {
+		t.Run(leader.build, func(t *testing.T) { testSplitKeepsARefusal(t, leader) })
+	}
+}
+
+func testSplitKeepsARefusal(t *testing.T, leader release) {
 	simulateReleases(t, localKinds, lenient, func(t *testing.T, c *releaseCluster) {
-		c.switchTo(strict, inOrder, c.nodes[0])
+		c.switchTo(leader, inOrder, c.nodes[0])
 		c.lead(c.nodes[0])
+		for _, n := range c.nodes {
+			n.faults.set("Load", func() error {
+				time.Sleep(300 * time.Millisecond)
+				return nil
+			})
+		}
+		c.net.Delay(c.nodes[0].ip, c.nodes[1].ip, 40*time.Millisecond)
 		ctx, stop := context.WithCancel(t.Context())
 		var writer sync.WaitGroup
 		writer.Go(func() {
@@ -229,5 +294,22 @@ func TestStopDoesNotWaitForASlowSave(t *testing.T) {
 		time.Sleep(time.Minute)
 		c.start(n)
 		c.wantOnEachNode("3")
+	})
+}
+
+func TestSharedStopDoesNotWaitForASlowSave(t *testing.T) {
+	simulateShared(t, 1, func(t *testing.T, c *sharedCluster) {
+		c.count(3, nil)
+		owner, _ := c.owner()
+		owner.faults.set("Snapshot", func() error {
+			time.Sleep(time.Minute)
+			return nil
+		})
+		began := time.Now()
+		if owner.stop(); time.Since(began) > 13*time.Second {
+			t.Errorf("the stop took %s", time.Since(began))
+		}
+		c.wantCount("3")
+		time.Sleep(2 * time.Minute)
 	})
 }

@@ -82,9 +82,9 @@ func (p *frozenProgress) header() *datanodepb.SnapshotHeader {
 }
 
 // apply applies the next entries, except for retries, for writes that a schema has overtaken, and
-// for writes that were refused. After a blockage that has not spoiled the state, p is the state
+// for writes that were refused. After a blockage that has left the state consistent, p is the state
 // before the entry of the blockage.
-func (p *progress) apply(entries []*datanodepb.Entry, to applier, f *referee) error {
+func (p *progress) apply(entries []*datanodepb.Entry, to applier, f *outcomeChecker) error {
 	for len(entries) > 0 {
 		if err := p.begin(entries[0], f); err != nil {
 			return err
@@ -101,7 +101,7 @@ func (p *progress) apply(entries []*datanodepb.Entry, to applier, f *referee) er
 
 // begin takes the data version, the clock and the schema from the first entry of a batch. It can be
 // repeated.
-func (p *progress) begin(first *datanodepb.Entry, f *referee) error {
+func (p *progress) begin(first *datanodepb.Entry, f *outcomeChecker) error {
 	version := max(1, p.version, first.GetDataVersion())
 	if err := f.checkVersion(p.applied.Seq+1, version); err != nil {
 		return err
@@ -122,7 +122,7 @@ func (p *progress) begin(first *datanodepb.Entry, f *referee) error {
 // newWrites returns the first entries, as long as they are writes of one epoch and data version that
 // must be applied. So an entry is only skipped once all earlier ones are recorded, whatever the
 // batches are. A write that was refused has its Refusal.
-func (p *progress) newWrites(entries []*datanodepb.Entry, f *referee) []Write {
+func (p *progress) newWrites(entries []*datanodepb.Entry, f *outcomeChecker) []Write {
 	entries = entries[:min(len(entries), maxBatchWrites)]
 	if f.needsOwnBatch(p.applied.Seq+1, entries[0]) {
 		entries = entries[:1]
@@ -142,7 +142,7 @@ func (p *progress) newWrites(entries []*datanodepb.Entry, f *referee) []Write {
 }
 
 // applyWrites applies one batch. entries has an entry for each write, or one entry that is no write.
-func (p *progress) applyWrites(entries []*datanodepb.Entry, writes []Write, to applier, f *referee) error {
+func (p *progress) applyWrites(entries []*datanodepb.Entry, writes []Write, to applier, f *outcomeChecker) error {
 	if len(writes) > 0 {
 		if err := f.checkKnown(p.applied.Seq+1, entries[0]); err != nil {
 			return err
@@ -158,12 +158,12 @@ func (p *progress) applyWrites(entries []*datanodepb.Entry, writes []Write, to a
 		if blocked == nil && isRefusal(w.Refusal) {
 			blocked = f.checkRefusal(seq, entries[i], w.Refusal)
 		}
-		if blocked != nil && !asBlockage(blocked).spoiled {
+		if blocked != nil && !asBlockage(blocked).inconsistent {
 			if !slices.ContainsFunc(writes[i:], func(w Write) bool { return w.Refusal == nil }) {
 				// The machine has stored a position that is ahead of its rows.
 				return cmp.Or(to(Batch{Position: p.applied, Schema: p.schema, DataVersion: p.version}), blocked)
 			}
-			asBlockage(blocked).spoiled = true
+			asBlockage(blocked).inconsistent = true
 		}
 		if err := p.record(entries[i], seq, w, f); err != nil {
 			return err
@@ -201,7 +201,7 @@ func (p *progress) isRetry(e *datanodepb.Entry, batch []*datanodepb.Entry) bool 
 	return known || slices.ContainsFunc(batch, func(o *datanodepb.Entry) bool { return bytes.Equal(o.GetWriteId(), e.GetWriteId()) })
 }
 
-func (p *progress) record(e *datanodepb.Entry, seq uint64, w Write, f *referee) error {
+func (p *progress) record(e *datanodepb.Entry, seq uint64, w Write, f *outcomeChecker) error {
 	outcome := writeids.Outcome{Kind: writeids.Applied, Data: w.Result}
 	switch {
 	case w.Refusal == nil:
@@ -209,7 +209,10 @@ func (p *progress) record(e *datanodepb.Entry, seq uint64, w Write, f *referee) 
 	case errors.Is(w.Refusal, ErrEngineFailed):
 		return fmt.Errorf("%w: %w", errDiverged, w.Refusal) // the engine has stored a position without the write
 	case errors.Is(w.Refusal, errOutcomeLost):
-		outcome, p.refusals.after = writeids.Outcome{Kind: writeids.Unknown}, seq
+		outcome = writeids.Outcome{Kind: writeids.Unknown}
+		if f.noteSkipped(seq, e) {
+			p.refusals.after = seq
+		}
 	default:
 		outcome = writeids.Outcome{Kind: writeids.Refused, Data: []byte(strings.ToValidUTF8(w.Refusal.Error(), "?"))}
 		p.refusals.add(seq)
@@ -224,7 +227,7 @@ type logReader func(after, last uint64, maxBytes int) (datanode.Position, []*dat
 
 // replay applies a log up to last, committed or not. It returns sharedlog.ErrNotInLog if the log
 // lacks the applied entry.
-func (p *progress) replay(ctx context.Context, read logReader, last uint64, to applier, f *referee) error {
+func (p *progress) replay(ctx context.Context, read logReader, last uint64, to applier, f *outcomeChecker) error {
 	for ctx.Err() == nil {
 		previous, entries, err := read(p.applied.Seq, last, batchBytes)
 		if err == nil && previous != p.applied {

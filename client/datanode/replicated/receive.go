@@ -35,7 +35,13 @@ func (s *service) Append(ctx context.Context, request *datanodepb.AppendRequest)
 
 // receive stores the entries and the outcomes of a request.
 func (r *replica) receive(request *datanodepb.AppendRequest) (*datanodepb.AppendResponse, error) {
-	if err := cmp.Or(r.checkNotHanging(), r.admitEntries(request.GetEntries())); err != nil {
+	if err := r.checkNotHanging(); err != nil {
+		return nil, err
+	}
+	if err := r.admitEntries(request.GetEntries()); err != nil && r.wantsSnapshot() { // only that shortens its log
+		r.fetches.count(r.leaderBuild.Load())
+		return &datanodepb.AppendResponse{NeedsSnapshot: true, Build: r.s.build.name, DataVersions: r.s.build.versions.Proto()}, nil
+	} else if err != nil {
 		return nil, err
 	}
 	resp, err := r.storeEntries(request)
@@ -50,12 +56,12 @@ func (r *replica) receive(request *datanodepb.AppendRequest) (*datanodepb.Append
 }
 
 // admitEntries prepares the folder for entries. A blocked replica can't shorten its log, so it must
-// leave room for the others.
+// leave as much space free as that log takes.
 func (r *replica) admitEntries(entries []*datanodepb.Entry) error {
 	if len(entries) == 0 {
 		return nil
 	}
-	if blocked := r.checkNotBlocked(); blocked != nil && r.s.storage.checkRoom(0) != nil {
+	if blocked := r.checkNotBlocked(); blocked != nil && r.s.storage.checkRoom(uint64(r.log.Bytes())) != nil {
 		return blocked
 	}
 	return r.s.storage.noteDataVersion(entries[len(entries)-1].GetDataVersion())
@@ -179,6 +185,7 @@ func (r *replica) install(end datanode.Position, epoch uint64, replace func() er
 // replaceState installs a snapshot. The caller has the turn, and holds r.tailMu.
 func (r *replica) replaceState(replace func() error) error {
 	err := replace()
+	r.lost.Store(0)
 	blocked := asBlockage(err)
 	if err == nil || blocked != nil {
 		err = errors.Join(r.alignLog(), r.lastHash.store(datanode.StateHash{}), os.RemoveAll(r.path(divergedFile)))

@@ -32,6 +32,8 @@ type release struct {
 	value       string
 	// unreadable makes Restore fail.
 	unreadable bool
+	// hasLog makes the engine save each batch, as one with a write-ahead log does.
+	hasLog bool
 }
 
 var (
@@ -111,7 +113,7 @@ func (m releaseDiskMachine) Apply(b Batch) error {
 	}
 	err := applyUnrefused(b, m.fileMachine.Apply)
 	defer m.e.lock()()
-	if slices.ContainsFunc(b.Writes, func(w Write) bool { return w.Refusal != nil }) {
+	if m.release.hasLog || slices.ContainsFunc(b.Writes, func(w Write) bool { return w.Refusal != nil }) {
 		m.e.save()
 	}
 	return err

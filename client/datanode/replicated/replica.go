@@ -147,7 +147,7 @@ func (r *replica) open() error {
 	if err := r.checkOrAcceptLoss(); err != nil {
 		return err
 	}
-	if blocked = cmp.Or(r.readSpoiled(), blocked); blocked != nil {
+	if blocked = cmp.Or(r.readInconsistent(), blocked); blocked != nil {
 		r.block(blocked)
 	}
 	r.lastHash.load(r.path(hashFileName))

@@ -104,7 +104,7 @@ func TestSchemaOvertakesAWrite(t *testing.T) {
 		{Key: []byte("outdated"), WriteId: []byte("1"), SchemaVersion: 2},
 		{Key: []byte("retry"), WriteId: []byte("1"), SchemaVersion: 3},
 		{Key: []byte("retry"), WriteId: []byte("1"), SchemaVersion: 3},
-	}, (&memoryMachine{StateMachine: machine}).apply, &referee{})
+	}, (&memoryMachine{StateMachine: machine}).apply, &outcomeChecker{})
 	if got := fmt.Sprint(machine); got != "map[retry:1]" {
 		t.Errorf("the state is %s", got)
 	}

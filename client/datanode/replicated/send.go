@@ -117,8 +117,8 @@ func (s *sender) newRequest(ctx context.Context, after uint64) (*datanodepb.Appe
 		CommittedSequence: s.Committed, Complete: last == end,
 		Outcomes: r.history.Slice(s.known.recorded, last), LeaderPrevails: !s.InSync, Build: r.s.build.name,
 	}
-	if seq := r.doubtful.Load(); seq > r.confirmed.Load() && s.InSync && s.known.build == r.s.build.name {
-		request.OutcomesAreDoubtful = outcomes.Covers(request.Outcomes, seq)
+	if seq := r.systemRefusal.Load(); seq > r.confirmed.Load() && s.InSync && s.known.build == r.s.build.name {
+		request.RecheckOutcomes = outcomes.Covers(request.Outcomes, seq)
 	}
 	if throttled {
 		err = r.s.node.CopyLimiter().Wait(ctx, proto.Size(request))
@@ -193,7 +193,7 @@ func (s *sender) sendSnapshot(ctx context.Context) (seq uint64, err error) {
 // checkSnapshotIsUsable returns an error if the state is wrong, or has a data version that the
 // follower is known to lack.
 func (s *sender) checkSnapshotIsUsable() error {
-	if b := s.r.blocked.Load(); b != nil && (b.spoiled || b.seq == 0) {
+	if b := s.r.blocked.Load(); b != nil && (b.inconsistent || b.seq == 0) {
 		return s.r.checkNotBlocked()
 	}
 	if s.known.versions == nil {

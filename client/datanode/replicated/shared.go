@@ -70,7 +70,7 @@ func runShared(ctx context.Context, cfg Config, store shared.Store, newMachine f
 	if err != nil || s.failed.Load() {
 		release()
 	}
-	engine.closing.Wait()
+	engine.awaitClosing()
 	if err == nil && ctx.Err() == nil {
 		err = context.Cause(running)
 	}

@@ -18,7 +18,26 @@ const (
 
 // isHandedOver reports whether an opening has ended in order, so that its region should be saved.
 func (e *objectEngine) isHandedOver(opening context.Context) bool {
-	return !e.failed.Load() && (e.stopBegan.Err() != nil || errors.Is(context.Cause(opening), shared.ErrHandover))
+	return !e.failed.Load() && errors.Is(context.Cause(opening), shared.ErrHandover)
+}
+
+// awaitClosing waits for the regions that store their last objects, until the stop has no more time.
+func (e *objectEngine) awaitClosing() {
+	closed := make(chan struct{})
+	go func() {
+		e.closing.Wait()
+		close(closed)
+	}()
+	select {
+	case <-closed:
+		return
+	case <-e.saving.Done():
+	}
+	select {
+	case <-closed:
+	case <-time.After(abortTime):
+		e.logger.Warn("the stop doesn't wait for the program to save its state; the next owners apply the logs again")
+	}
 }
 
 // storeContext returns the context for the objects of an opening. After a handover, it lasts until
@@ -26,7 +45,7 @@ func (e *objectEngine) isHandedOver(opening context.Context) bool {
 func (e *objectEngine) storeContext(opening context.Context) (_ context.Context, release context.CancelFunc) {
 	ctx, release := context.WithCancel(e.saving)
 	context.AfterFunc(opening, func() {
-		if !e.isHandedOver(opening) {
+		if !e.isHandedOver(opening) && e.stopBegan.Err() == nil {
 			release()
 		}
 	})

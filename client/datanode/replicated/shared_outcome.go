@@ -49,7 +49,7 @@ func (r *sharedRegion) apply(batch *datanodepb.AppendRequest, recorded *datanode
 		return nil
 	}
 	r.engine.metrics.appliedEntries.Add(float64(len(entries)))
-	f := &referee{build: &r.engine.build, nameOf: func(uint32) string { return batch.GetBuild() }, recorded: recorded, leads: true, stopsAtOnce: true}
+	f := &outcomeChecker{build: &r.engine.build, nameOf: func(uint32) string { return batch.GetBuild() }, recorded: recorded, leads: true, stopsAtOnce: true}
 	if r.failure = r.progress.apply(entries, r.machine.apply, f); r.failure != nil {
 		return r.failure
 	}

@@ -4,10 +4,10 @@ package main
 var outcomeChecks = []safetyCheck{
 	outcomeCheck("a refused write is skipped", "progress.go", "TestRefusedWriteStaysWithoutEffect",
 		", Refusal: f.recordedRefusal(seq)}", "}"),
-	outcomeCheck("the refusal of an applied write blocks a replica", "referee.go", "TestCanaryNeitherStopsItsRegionNorCopiesItAgainAndAgain",
+	outcomeCheck("the refusal of an applied write blocks a replica", "checker.go", "TestCanaryNeitherStopsItsRegionNorCopiesItAgainAndAgain",
 		"case f.build == nil, seq <= f.acceptThrough,", "case true, seq <= f.acceptThrough,"),
-	outcomeCheck("a build refuses no unrecorded write of another build", "referee.go", "TestPowerFailureLosesNoAcknowledgedWrite",
-		"case f.isUnchecked(e), e.GetOutcomeIsConfirmed():", "case true:"),
+	outcomeCheck("a build refuses no unrecorded write of another build", "checker.go", "TestPowerFailureLosesNoAcknowledgedWrite",
+		"case f.build.agreesOn(e), f.isUnchecked(e) &&", "case true, f.isUnchecked(e) &&"),
 	outcomeCheck("followers of other builds record an outcome before a client sees it", "outcome.go", "TestFailoverToAnotherBuildKeepsEachOutcome",
 		"if needed <= r.confirmed.Load() {", "if true || needed <= r.confirmed.Load() {"),
 	outcomeCheck("an engine's position is set back after a refusal", "disk.go", "TestStricterReleaseAfterACrashWaitsForTheOldOne",

@@ -196,13 +196,14 @@ func (h *History) markUnsaved(after uint64) {
 	h.journal.noteUnsaved(h)
 }
 
-// Trim frees the outcomes up to entry seq, and the messages that no retry needs any more.
-func (h *History) Trim(seq uint64) {
+// Trim frees the messages that no retry needs any more, and the outcomes up to entry seq. It keeps
+// the last minRefusals refusals, for followers that have stored entries but not applied them.
+func (h *History) Trim(seq uint64, minRefusals int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.after = max(h.after, min(seq, h.last.Seq))
-	if kept := Within(h.refused, h.after, h.last.Seq); len(kept) < len(h.refused) {
-		h.refused = slices.Clone(kept)
+	if count := min(len(Within(h.refused, 0, seq)), len(h.refused)-minRefusals); count > 0 {
+		h.after = h.refused[count-1]
+		h.refused = slices.Clone(h.refused[count:])
 	}
 	expired := 0
 	for expired < len(h.messages) && time.Since(h.messages[expired].recordedAt) > writeids.Lifetime {

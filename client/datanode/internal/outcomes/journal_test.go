@@ -108,8 +108,11 @@ func TestJournalAgainstAModel(t *testing.T) {
 				j.History(replica).Extend(o, last)
 				m.put(o, false)
 			case "trim":
-				m.after = rapid.Uint64Range(m.after, m.last).Draw(t, "seq")
-				j.History(replica).Trim(m.after)
+				seq := rapid.Uint64Range(m.after, m.last).Draw(t, "seq")
+				j.History(replica).Trim(seq, 1)
+				if m.after = j.History(replica).Slice(0, everything).GetAfterSequence(); m.after > seq {
+					t.Fatalf("the outcomes up to %d are gone", m.after)
+				}
 			case "reset":
 				j.History(replica).Reset()
 				m.after, m.last = 0, 0
@@ -120,7 +123,8 @@ func TestJournalAgainstAModel(t *testing.T) {
 				j.discardFile()
 				j = open(t, dir)
 				must(t, j.Maintain())
-				j.History(replica).Trim(m.after)
+				j.History(replica).Trim(m.after, 0)
+				m.after = min(m.after, j.History(replica).Slice(0, everything).GetAfterSequence())
 			}
 			m.check(t, j.History(replica))
 		}
@@ -177,7 +181,7 @@ func TestFileAndMemoryAreBounded(t *testing.T) {
 		for seq := range uint64(100) {
 			h.Extend(outcomesOf(seq, seq+1, seq+1))
 			time.Sleep(writeids.Lifetime / 2)
-			h.Trim(seq - min(seq, 4))
+			h.Trim(seq, 5)
 			must(t, j.Maintain())
 		}
 		file, err := os.Stat(config(dir).Path)

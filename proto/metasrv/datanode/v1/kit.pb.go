@@ -184,9 +184,9 @@ type AppendRequest struct {
 	// The name of the leader's build. Empty from releases up to 0.4.0.
 	Build string `protobuf:"bytes,9,opt,name=build,proto3" json:"build,omitempty"`
 	// A refusal in outcomes may be a local fault, so the follower decides these entries by itself.
-	OutcomesAreDoubtful bool `protobuf:"varint,10,opt,name=outcomes_are_doubtful,json=outcomesAreDoubtful,proto3" json:"outcomes_are_doubtful,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	RecheckOutcomes bool `protobuf:"varint,10,opt,name=recheck_outcomes,json=recheckOutcomes,proto3" json:"recheck_outcomes,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *AppendRequest) Reset() {
@@ -282,9 +282,9 @@ func (x *AppendRequest) GetBuild() string {
 	return ""
 }
 
-func (x *AppendRequest) GetOutcomesAreDoubtful() bool {
+func (x *AppendRequest) GetRecheckOutcomes() bool {
 	if x != nil {
-		return x.OutcomesAreDoubtful
+		return x.RecheckOutcomes
 	}
 	return false
 }
@@ -1385,7 +1385,7 @@ const file_metasrv_datanode_v1_kit_proto_rawDesc = "" +
 	"\x05build\x18\n" +
 	" \x01(\aR\x05build\x12!\n" +
 	"\fdata_version\x18\v \x01(\rR\vdataVersion\x120\n" +
-	"\x14outcome_is_confirmed\x18\f \x01(\bR\x12outcomeIsConfirmed\"\xc4\x03\n" +
+	"\x14outcome_is_confirmed\x18\f \x01(\bR\x12outcomeIsConfirmed\"\xbb\x03\n" +
 	"\rAppendRequest\x120\n" +
 	"\x05route\x18\x01 \x01(\v2\x1a.metasrv.datanode.v1.RouteR\x05route\x12%\n" +
 	"\x0eprevious_epoch\x18\x02 \x01(\x04R\rpreviousEpoch\x12+\n" +
@@ -1395,9 +1395,9 @@ const file_metasrv_datanode_v1_kit_proto_rawDesc = "" +
 	"\bcomplete\x18\x06 \x01(\bR\bcomplete\x129\n" +
 	"\boutcomes\x18\a \x01(\v2\x1d.metasrv.datanode.v1.OutcomesR\boutcomes\x12'\n" +
 	"\x0fleader_prevails\x18\b \x01(\bR\x0eleaderPrevails\x12\x14\n" +
-	"\x05build\x18\t \x01(\tR\x05build\x122\n" +
-	"\x15outcomes_are_doubtful\x18\n" +
-	" \x01(\bR\x13outcomesAreDoubtful\"\xba\x02\n" +
+	"\x05build\x18\t \x01(\tR\x05build\x12)\n" +
+	"\x10recheck_outcomes\x18\n" +
+	" \x01(\bR\x0frecheckOutcomes\"\xba\x02\n" +
 	"\x0eAppendResponse\x12*\n" +
 	"\x03ack\x18\x01 \x01(\v2\x18.metasrv.datanode.v1.AckR\x03ack\x12%\n" +
 	"\x0eretry_sequence\x18\x02 \x01(\x04R\rretrySequence\x12%\n" +

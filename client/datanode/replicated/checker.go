@@ -10,9 +10,9 @@ import (
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
-// referee makes a state machine give each write its recorded outcome, and says when the machine may
+// outcomeChecker makes a state machine give each write its recorded outcome, and says when the machine may
 // decide an outcome itself. It serves one series of entries.
-type referee struct {
+type outcomeChecker struct {
 	// build is nil if the entries are only counted. Any version and any outcome is then right.
 	build *build
 	// nameOf returns the name of the build with an id, or "".
@@ -20,6 +20,10 @@ type referee struct {
 	recorded *datanodepb.Outcomes
 	// leads is true for a region leader, which may decide the entries of other builds.
 	leads bool
+	// inGap is true for a follower whose leader has lost the outcomes, but can send a snapshot.
+	inGap bool
+	// waits is true for a copy that needs a recorded outcome for each write.
+	waits bool
 	// stopsAtOnce is true for a StateMachine, which loses nothing by getting one write at a time.
 	stopsAtOnce bool
 	// The entries up to replayThrough were logged before this process began. Up to acceptThrough, an
@@ -29,12 +33,14 @@ type referee struct {
 	// messages has the refusals of the series.
 	messages []*datanodepb.Refusal
 	// unconfirmed is the last entry whose outcome all in-sync replicas must record before a client
-	// learns it. doubtful is the last refusal that may be a local fault.
-	unconfirmed, doubtful uint64
+	// learns it. systemRefusal is the last refusal that may be a local fault.
+	unconfirmed, systemRefusal uint64
+	// lost is the last skipped write that another build may have decided otherwise.
+	lost uint64
 }
 
 // checkVersion returns a blockage unless the program can apply entry seq under a data version.
-func (f *referee) checkVersion(seq uint64, version uint32) error {
+func (f *outcomeChecker) checkVersion(seq uint64, version uint32) error {
 	if f.build == nil || f.build.versions.Supports(version) {
 		return nil
 	}
@@ -45,29 +51,32 @@ func (f *referee) checkVersion(seq uint64, version uint32) error {
 
 // needsOwnBatch reports whether the program may well refuse a write that it must not refuse. An
 // engine could then not take back the later writes of the batch.
-func (f *referee) needsOwnBatch(seq uint64, e *datanodepb.Entry) bool {
+func (f *outcomeChecker) needsOwnBatch(seq uint64, e *datanodepb.Entry) bool {
 	if f.build == nil {
 		return false
 	}
-	return f.stopsAtOnce || !f.build.agreesOn(e) || seq <= f.replayThrough && outcomes.Covers(f.recorded, seq)
+	if outcomes.Covers(f.recorded, seq) {
+		return f.stopsAtOnce || !f.build.agreesOn(e) || seq <= f.replayThrough
+	}
+	return f.stopsAtOnce || !f.build.agreesOn(e) || f.waits
 }
 
 // isUnchecked reports whether the program's own outcome of e counts, if none is recorded. Release
 // 0.4.0 has recorded nothing, so a refusal of its entries can't be told from an ordinary one.
-func (f *referee) isUnchecked(e *datanodepb.Entry) bool {
+func (f *outcomeChecker) isUnchecked(e *datanodepb.Entry) bool {
 	return f.build == nil || f.build.agreesOn(e) || e.GetBuild() == 0
 }
 
 // checkKnown returns a blockage if only the region leader can know the outcome of a write.
-func (f *referee) checkKnown(seq uint64, e *datanodepb.Entry) error {
-	if f.leads || f.isUnchecked(e) || outcomes.Covers(f.recorded, seq) || seq <= f.acceptThrough {
+func (f *outcomeChecker) checkKnown(seq uint64, e *datanodepb.Entry) error {
+	if f.leads || f.isUnchecked(e) && !f.waits || outcomes.Covers(f.recorded, seq) || seq <= f.acceptThrough {
 		return nil
 	}
 	return f.block(seq, e, fmt.Sprintf("the outcome of write %d, which another build has logged, is not known here", seq))
 }
 
 // recordedRefusal returns the error with which a write was refused, or nil.
-func (f *referee) recordedRefusal(seq uint64) error {
+func (f *outcomeChecker) recordedRefusal(seq uint64) error {
 	if !outcomes.IsRefused(f.recorded, seq) {
 		return nil
 	}
@@ -79,36 +88,46 @@ func (f *referee) recordedRefusal(seq uint64) error {
 
 // checkRefusal returns a blockage if the program has refused a write that a client may have seen
 // succeed.
-func (f *referee) checkRefusal(seq uint64, e *datanodepb.Entry, refusal error) error {
+func (f *outcomeChecker) checkRefusal(seq uint64, e *datanodepb.Entry, refusal error) error {
 	switch {
 	case f.build == nil, seq <= f.acceptThrough, outcomes.IsRefused(f.recorded, seq):
 		return nil
 	case outcomes.Covers(f.recorded, seq):
 		return f.block(seq, e, fmt.Sprintf("the program refuses write %d, which was applied: %.200q", seq, refusal))
-	case f.isUnchecked(e), e.GetOutcomeIsConfirmed():
+	case f.build.agreesOn(e), f.isUnchecked(e) && !f.inGap, e.GetOutcomeIsConfirmed():
 		return nil
 	}
 	return f.block(seq, e, fmt.Sprintf("the program refuses write %d, which another build may have applied: %.200q", seq, refusal))
 }
 
-func (f *referee) block(seq uint64, e *datanodepb.Entry, cause string) error {
+func (f *outcomeChecker) block(seq uint64, e *datanodepb.Entry, cause string) error {
 	return &blockage{
 		BlockedError: datanode.BlockedError{NeededBuild: f.nameOf(e.GetBuild()), Cause: cause},
 		seq:          seq, unrecorded: !outcomes.Covers(f.recorded, seq),
 	}
 }
 
-// noteApplied and noteRefused get the outcome of each write.
-func (f *referee) noteApplied(seq uint64, e *datanodepb.Entry) {
+func (f *outcomeChecker) noteApplied(seq uint64, e *datanodepb.Entry) {
 	if e.GetOutcomeIsConfirmed() || f.build != nil && !f.build.agreesOn(e) {
 		f.unconfirmed = seq
 	}
 }
 
-func (f *referee) noteRefused(seq uint64, refusal error, message []byte) {
+// noteSkipped reports whether the outcome of a write that was not given to the machine is unknown.
+func (f *outcomeChecker) noteSkipped(seq uint64, e *datanodepb.Entry) bool {
+	if outcomes.Covers(f.recorded, seq) {
+		return false
+	}
+	if e.GetOutcomeIsConfirmed() {
+		f.lost = seq
+	}
+	return true
+}
+
+func (f *outcomeChecker) noteRefused(seq uint64, refusal error, message []byte) {
 	f.unconfirmed = seq
 	f.messages = append(f.messages, &datanodepb.Refusal{Sequence: seq, Message: message})
 	if _, fromSystem := errors.AsType[syscall.Errno](refusal); fromSystem {
-		f.doubtful = seq
+		f.systemRefusal = seq
 	}
 }
