@@ -20,7 +20,8 @@ func (c *Cluster) blockedRegion(region *storagepb.RegionRecord) (found nodehealt
 	if region == nil || len(c.blocked)+len(c.openings) == 0 {
 		return found, false
 	}
-	if found.SharedStore = c.SharedStore(region); found.SharedStore != 0 {
+	found.SharedStore = c.SharedStore(region)
+	if found.SharedStore != 0 {
 		found.Blocked, ok = c.blockedOpening(region)
 		return found, ok
 	}

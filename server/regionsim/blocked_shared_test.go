@@ -86,7 +86,8 @@ func TestBlockedSharedRegionGoesToTheNeededBuild(t *testing.T) {
 		c.restartShared("v3", nil, nodes[1])
 		c.restartShared("v1", nil, nodes[2])
 		c.restartShared("v2", &metasrvpb.BlockedReplica{NeededBuild: "v1"}, nodes[0])
-		if c.awaitSharedWrites(); g.node() != nodes[2] {
+		c.awaitSharedWrites()
+		if g.node() != nodes[2] {
 			t.Errorf("node %d owns the region", g.node().id)
 		}
 		c.awaitCleanStatus()

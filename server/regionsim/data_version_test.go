@@ -76,7 +76,8 @@ func (c *scenario) wantDataVersion(want uint32) {
 
 func TestDataVersionRisesAfterTheLastUpgradeAndTheRelease(t *testing.T) {
 	runScenario(t, 0, noRepairs, func(t *testing.T, c *scenario) {
-		first, last := c.join(), c.join()
+		first := c.join()
+		last := c.join()
 		c.table("t", 1, 2)
 		c.restartWith(first, supporting(1, 3))
 		c.wantDataVersion(1)
@@ -190,7 +191,8 @@ func TestDataVersionBindsSharedRegions(t *testing.T) {
 func TestDataVersionAfterARestore(t *testing.T) {
 	runScenario(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
 		must(c.api().HoldDataVersion(c.ctx, &metasrvpb.HoldDataVersionRequest{}))(c)
-		running, silent := c.join(supporting(1, 3)), c.join(supporting(1, 3))
+		running := c.join(supporting(1, 3))
+		silent := c.join(supporting(1, 3))
 		backup := c.backUp()
 		silent.kill()
 		running.change(func() { running.program.stored = 2 })

@@ -85,7 +85,8 @@ func TestProgramThatIsTooOldKeepsItsFiles(t *testing.T) {
 			simulateReleases(t, localKinds, gated, func(t *testing.T, c *releaseCluster) {
 				defer c.keepsReplicas()()
 				c.wantVersion2(true)
-				old, end := c.nodes[0], c.kill
+				old := c.nodes[0]
+				end := c.kill
 				if inOrderly {
 					end = inOrder
 				}
@@ -147,7 +148,10 @@ func TestVersionedWriteIsRefusedWithoutTheField(t *testing.T) {
 func TestRangeOfDataVersionsIsChecked(t *testing.T) {
 	for _, versions := range []datanode.DataVersions{{Highest: 2}, {Lowest: 3, Highest: 2}, {Lowest: 1}} {
 		var cfg Config
-		cfg.ID, cfg.Dir, cfg.Addr, cfg.DataVersions = 1, t.TempDir(), "127.0.0.1:1", versions
+		cfg.ID = 1
+		cfg.Dir = t.TempDir()
+		cfg.Addr = "127.0.0.1:1"
+		cfg.DataVersions = versions
 		if err := runnerOf(func(datanode.ReplicaInfo) counters { return counters{} })(context.Background(), cfg); !strings.Contains(err.Error(), "DataVersions") {
 			t.Errorf("%+v: %v", versions, err)
 		}

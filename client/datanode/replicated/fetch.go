@@ -21,7 +21,9 @@ const (
 	maxFetches = 2
 	// The pause after a snapshot begins at minFetchPause, and grows by fetchBackoffFactor with each
 	// further one. It begins anew with another build on the leader, or after twice maxFetchPause.
-	minFetchPause, maxFetchPause, fetchBackoffFactor = 4 * time.Second, time.Hour, 4
+	minFetchPause      = 4 * time.Second
+	maxFetchPause      = time.Hour
+	fetchBackoffFactor = 4
 )
 
 // fetchBackoff keeps a replica from copying its region for each write that its program refuses.
@@ -46,7 +48,8 @@ func (f *fetchBackoff) count(leaderBuild *string) {
 		f.pause = 0
 	}
 	f.pause = min(max(minFetchPause, fetchBackoffFactor*f.pause), maxFetchPause)
-	f.lastAt, f.leaderBuild = time.Now(), leaderBuild
+	f.lastAt = time.Now()
+	f.leaderBuild = leaderBuild
 }
 
 // wantsSnapshot reports whether the replica is blocked, and should ask its leader for a snapshot now.
@@ -91,7 +94,8 @@ func (r *replica) fetchSnapshot() {
 }
 
 func (r *replica) startFetch(ctx context.Context) (datanodepb.Replication_FetchClient, error) {
-	config, blocked := r.s.node.State(r.info.Region).Config, r.blocked.Load()
+	config := r.s.node.State(r.info.Region).Config
+	blocked := r.blocked.Load()
 	i := slices.IndexFunc(config.GetReplicas(), func(c *metasrvpb.ReplicaConfig) bool { return c.GetReplicaId() == config.GetLeaderReplicaId() })
 	if blocked == nil || i < 0 || config.GetLeaderReplicaId() == uint64(r.info.ID) {
 		return nil, errors.New("no other replica leads the region")

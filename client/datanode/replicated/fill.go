@@ -173,7 +173,11 @@ func (r *replica) versionOf(p *frozenProgress) uint32 {
 // replay applies the source's log to a copy, up to last. With waits, it first waits briefly for each
 // outcome. If another build has logged a write, it always waits, and for longer.
 func (s source) replay(ctx context.Context, p *progress, last uint64, to applier, waits bool) error {
-	for began := time.Now(); ; s.awaitSettled(ctx) {
+	began := time.Now()
+	if waits && p.applied.Seq < last {
+		s.awaitSettled(ctx) // a leader also sends the outcomes to the copies of its followers
+	}
+	for ; ; s.awaitSettled(ctx) {
 		f := s.newChecker(p.applied.Seq, last)
 		f.waits = waits && time.Since(began) < commitTimeout
 		err := cmp.Or(s.checkNotBlocked(), p.replay(ctx, s.readLog, last, to, f))

@@ -50,7 +50,8 @@ func (m *memoryMachine) setVersion(next uint32) {
 
 // describe completes the header for a snapshot of the machine.
 func (m *memoryMachine) describe(header *datanodepb.SnapshotHeader) *datanodepb.SnapshotHeader {
-	header.DataVersion, header.Build = m.version, m.build.name
+	header.DataVersion = m.version
+	header.Build = m.build.name
 	return header
 }
 

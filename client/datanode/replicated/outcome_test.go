@@ -57,7 +57,8 @@ func TestLogOfTwoBuildsIsAppliedInTurns(t *testing.T) {
 	other := release{build: "other", refusesFrom: 1, value: "contested"}
 	n := newLocalNode(t, other.program())
 	entries := increments(1, 3)
-	entries[0].Value, entries[1].Value = disputed, []byte(other.value)
+	entries[0].Value = disputed
+	entries[1].Value = []byte(other.value)
 	r := n.replica(1)
 	n.must(r.log.Append(datanode.Position{}, entries))
 	r.history.Put(&datanodepb.Outcomes{LastSequence: 3}, r.LogEnd())
@@ -177,7 +178,8 @@ func TestCanaryNeitherStopsItsRegionNorCopiesItAgainAndAgain(t *testing.T) {
 	suite.Simulation(t)
 	simulateReleases(t, localKinds, strict, func(t *testing.T, c *releaseCluster) {
 		defer c.keepsReplicas()()
-		canary, old := c.nodes[0], c.nodes[1]
+		canary := c.nodes[0]
+		old := c.nodes[1]
 		c.switchTo(lenient, inOrder, canary)
 		c.lead(canary)
 		slowest := c.underLoad(time.Second, func() { // it doesn't use the key "k"
@@ -282,12 +284,14 @@ func testSplitKeepsARefusal(t *testing.T, leader release) {
 func TestStopDoesNotWaitForASlowSave(t *testing.T) {
 	simulateWith(t, onDisk, 1, func(t *testing.T, c *cluster) {
 		c.count(3, nil)
-		n, began := c.nodes[0], time.Now()
+		n := c.nodes[0]
+		began := time.Now()
 		n.faults.set("Sync", func() error {
 			time.Sleep(time.Minute)
 			return nil
 		})
-		if n.stop(); time.Since(began) > 13*time.Second {
+		n.stop()
+		if time.Since(began) > 13*time.Second {
 			t.Errorf("the stop took %s", time.Since(began))
 		}
 		n.faults.set("Sync", nil)
@@ -306,7 +310,8 @@ func TestSharedStopDoesNotWaitForASlowSave(t *testing.T) {
 			return nil
 		})
 		began := time.Now()
-		if owner.stop(); time.Since(began) > 13*time.Second {
+		owner.stop()
+		if time.Since(began) > 13*time.Second {
 			t.Errorf("the stop took %s", time.Since(began))
 		}
 		c.wantCount("3")

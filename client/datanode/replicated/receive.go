@@ -48,7 +48,8 @@ func (r *replica) receive(request *datanodepb.AppendRequest) (*datanodepb.Append
 	if err != nil {
 		return nil, err
 	}
-	resp.Build, resp.DataVersions = r.s.build.name, r.s.build.versions.Proto()
+	resp.Build = r.s.build.name
+	resp.DataVersions = r.s.build.versions.Proto()
 	if resp.GetAck() == nil {
 		return resp, nil
 	}
@@ -79,7 +80,8 @@ func (r *replica) completeAppend(request *datanodepb.AppendRequest, resp *datano
 	}
 	if request.GetBuild() == "" && r.wantsSnapshot() { // a leader of release 0.4.0 lacks Fetch
 		r.fetches.count(r.leaderBuild.Load())
-		resp.Ack, resp.NeedsSnapshot = nil, true
+		resp.Ack = nil
+		resp.NeedsSnapshot = true
 	}
 	return nil
 }

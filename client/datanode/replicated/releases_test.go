@@ -132,7 +132,8 @@ var localKinds, allKinds = []string{memoryKind, diskKind}, []string{memoryKind, 
 
 func (c *releaseCluster) runNode(ctx context.Context, cfg Config) error {
 	r := c.releases[cfg.ID-1]
-	cfg.Build, cfg.DataVersions = r.build, r.versions
+	cfg.Build = r.build
+	cfg.DataVersions = r.versions
 	cfg.SnapshotBytes, cfg.LogBytes = 0, 0 // the log keeps the writes of a test
 	switch c.kind {
 	case memoryKind:
@@ -294,7 +295,8 @@ func (c *releaseCluster) wantEqualReplicas() {
 		c.must(err)
 		time.Sleep(5 * time.Second)
 		ended, err := c.Metasrv().Cluster().CheckVerification(c.t.Context(), &metasrvpb.CheckVerificationRequest{Regions: started.GetRegions()})
-		if c.must(err); ended.GetRegions()[0].GetResult() != metasrvpb.RegionVerification_RESULT_EQUAL {
+		c.must(err)
+		if ended.GetRegions()[0].GetResult() != metasrvpb.RegionVerification_RESULT_EQUAL {
 			c.t.Errorf("the replicas are not equal: %v", ended)
 		}
 	}

@@ -136,7 +136,8 @@ func (r *replica) open() error {
 	if err := r.recoverPrepared(); err != nil {
 		return err
 	}
-	if r.history = r.s.storage.journal.History(r.id()); r.info.New {
+	r.history = r.s.storage.journal.History(r.id())
+	if r.info.New {
 		r.history.Reset()
 	}
 	header, err := r.backend.load()

@@ -115,7 +115,8 @@ func (s *service) register(server *grpc.Server) {
 
 func (s *service) open(cfg Config) (err error) {
 	s.pacer = pacer.New(cfg.pacingCondition())
-	s.fetchSlots, s.versionSlots = semaphore.NewWeighted(maxFetches), semaphore.NewWeighted(maxVersionEntries)
+	s.fetchSlots = semaphore.NewWeighted(maxFetches)
+	s.versionSlots = semaphore.NewWeighted(maxVersionEntries)
 	cfg.ReportProgram = s.reportProgram
 	cfg.WithoutAbilities |= s.missingAbilities()
 	if s.openEngine != nil {

@@ -47,7 +47,8 @@ func (r *replica) CatchUp(ctx context.Context, f *datanode.Follower) (ack *datan
 	if s.conn, err = r.s.peers.Get(conns.NodeFromPeer(s.Peer)); err != nil {
 		return nil, err
 	}
-	if s.known = r.followers.get(s.Peer.GetId()); s.Known {
+	s.known = r.followers.get(s.Peer.GetId())
+	if s.Known {
 		after = s.Match.Seq
 	} else {
 		s.known.recorded = 0
@@ -80,7 +81,8 @@ func (s *sender) sendEntries(ctx context.Context, after uint64) (*datanodepb.App
 	if err != nil {
 		return nil, err
 	}
-	s.known.build, s.known.versions = resp.GetBuild(), new(datanode.DataVersionsOf(resp.GetDataVersions()))
+	s.known.build = resp.GetBuild()
+	s.known.versions = new(datanode.DataVersionsOf(resp.GetDataVersions()))
 	if resp.GetAck() == nil {
 		return resp, nil
 	}

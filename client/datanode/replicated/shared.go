@@ -65,7 +65,8 @@ func runShared(ctx context.Context, cfg Config, store shared.Store, newMachine f
 	register := func(server *grpc.Server) { datanodepb.RegisterDatanodeServer(server, s) }
 	saving, release := watchStop(ctx, cfg, node.Regions)
 	defer release()
-	engine.saving, engine.cohortVersion = saving, node.DataVersion
+	engine.saving = saving
+	engine.cohortVersion = node.DataVersion
 	err = s.serve(cfg, register, func(*sync.WaitGroup) error { return node.Run(running) })
 	if err != nil || s.failed.Load() {
 		release()

@@ -85,7 +85,8 @@ func (r *sharedRegion) restore(snapshot io.Reader) error {
 	}
 	return decodeSnapshot(snapshot, func(header *datanodepb.SnapshotHeader, data *bufio.Reader) error {
 		r.machine, r.progress = r.engine.emptyMachine(r.info, false), progressOf(header)
-		r.unreplayed, r.failure = nil, nil
+		r.unreplayed = nil
+		r.failure = nil
 		r.noteCheckpoint(header)
 		raise(&r.engine.dataVersion, uint64(r.progress.version))
 		if err := r.machine.restore(header, data); err != nil {

@@ -91,7 +91,8 @@ func awaitHandover(ctx context.Context, ready <-chan struct{}) {
 // owner may go on.
 func (r *sharedRegion) saveForNextOwner(ready chan<- struct{}) {
 	defer signal(ready)
-	ctx, stopping := r.storing, r.engine.stopBegan.Err() != nil
+	ctx := r.storing
+	stopping := r.engine.stopBegan.Err() != nil
 	var unsaved, mayBeNeeded bool
 	err := r.withTurn(ctx, func() error {
 		if stopping && r.needsVersionEntry() {

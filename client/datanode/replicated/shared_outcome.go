@@ -43,14 +43,17 @@ func (r *sharedRegion) finishReplay(ctx context.Context) error {
 func (r *sharedRegion) apply(batch *datanodepb.AppendRequest, recorded *datanodepb.Outcomes) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.unrecorded, r.unconfirmed = nil, false
-	entries, after := batch.GetEntries(), r.progress.applied.Seq
+	r.unrecorded = nil
+	r.unconfirmed = false
+	entries := batch.GetEntries()
+	after := r.progress.applied.Seq
 	if len(entries) == 0 {
 		return nil
 	}
 	r.engine.metrics.appliedEntries.Add(float64(len(entries)))
 	f := &outcomeChecker{build: &r.engine.build, nameOf: func(uint32) string { return batch.GetBuild() }, recorded: recorded, leads: true, stopsAtOnce: true}
-	if r.failure = r.progress.apply(entries, r.machine.apply, f); r.failure != nil {
+	r.failure = r.progress.apply(entries, r.machine.apply, f)
+	if r.failure != nil {
 		return r.failure
 	}
 	raise(&r.engine.dataVersion, uint64(r.progress.version))

@@ -116,7 +116,8 @@ func (r *sharedRegion) write(ctx context.Context, request *datanodepb.WriteReque
 
 // commitWrites appends the waiting writes in groups, until ctx is done.
 func (r *sharedRegion) commitWrites(ctx context.Context) {
-	idle, record := time.NewTicker(idleExpiry), time.NewTimer(recordDelay)
+	idle := time.NewTicker(idleExpiry)
+	record := time.NewTimer(recordDelay)
 	defer idle.Stop()
 	defer record.Stop()
 	for {
@@ -168,8 +169,10 @@ func (r *sharedRegion) commitGroup() error {
 	for i, w := range group {
 		entries[i] = &datanodepb.Entry{Key: w.GetKey(), Value: w.GetValue(), WriteId: w.GetWriteId(), TimeMs: now.UnixMilli()}
 	}
-	err, ended := r.commit(entries), r.held
-	if r.held = nil; err == nil && r.unconfirmed {
+	err := r.commit(entries)
+	ended := r.held
+	r.held = nil
+	if err == nil && r.unconfirmed {
 		r.held = group
 	} else {
 		ended = append(ended, group...)
@@ -201,7 +204,8 @@ func (r *sharedRegion) commit(entries []*datanodepb.Entry) error {
 // store stores entries and the outcomes of the previous batch as one object, and applies the
 // entries. The caller has the turn.
 func (r *sharedRegion) store(ctx context.Context, entries []*datanodepb.Entry) error {
-	build, version := &r.engine.build, r.dataVersionToLog()
+	build := &r.engine.build
+	version := r.dataVersionToLog()
 	if err := build.checkCanLog(r.info.Region, version); err != nil {
 		return err
 	}

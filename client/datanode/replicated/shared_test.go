@@ -153,6 +153,7 @@ func TestSharedReadSeesOnlyDurableWrites(t *testing.T) {
 func TestSharedWritesShareAnObject(t *testing.T) {
 	simulateShared(t, 1, func(t *testing.T, c *sharedCluster) {
 		c.count(1, nil)
+		time.Sleep(recordDelay)
 		// The large values need several groups.
 		for valueBytes, maxObjects := range map[int]int64{1: 2, batchBytes / 10: 7} {
 			before := c.logObjects.Load()

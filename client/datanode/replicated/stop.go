@@ -31,7 +31,8 @@ func watchStop(ctx context.Context, cfg Config, regions func() int) (saving cont
 // saveAndClose saves the states of all replicas, so that the next release replays nothing. When ctx
 // is done, it gives up. If the program doesn't return even then, the files are closed later.
 func (s *service) saveAndClose(ctx context.Context) error {
-	saved, closed := make(chan struct{}), make(chan error, 1)
+	saved := make(chan struct{})
+	closed := make(chan error, 1)
 	go func() {
 		if err := s.storage.saveStates(ctx); err != nil {
 			s.logger.Warn("not all states were saved; the next start applies their logs again", "error", err)

@@ -24,7 +24,9 @@ import (
 )
 
 const (
-	logDir, engineDir, journalFile = "log", "engine", "outcomes"
+	logDir      = "log"
+	engineDir   = "engine"
+	journalFile = "outcomes"
 	// A segment has maxSegmentBytes, and the log of an engine defaultLogBytes. On a small disk,
 	// they have these fractions of it.
 	maxSegmentBytes, segmentsPerDisk = 16 << 20, 128

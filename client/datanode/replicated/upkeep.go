@@ -58,9 +58,12 @@ func startOnce(work *sync.WaitGroup, running *atomic.Bool, task func()) {
 
 // idleTask returns what a replica without new entries should do in this round, or nil.
 func (r *replica) idleTask() func() {
-	u, end := &r.upkeep, r.LogEnd()
-	if u.idleRounds++; u.seen != end {
-		u.seen, u.idleRounds = end, 0
+	u := &r.upkeep
+	end := r.LogEnd()
+	u.idleRounds++
+	if u.seen != end {
+		u.seen = end
+		u.idleRounds = 0
 		return nil
 	}
 	switch {

@@ -81,7 +81,8 @@ func FirstApplied(refusing, other *datanodepb.Outcomes) uint64 {
 
 // FirstDifference returns the first entry for which a and b have different outcomes, or 0.
 func FirstDifference(a, b *datanodepb.Outcomes) uint64 {
-	first, second := FirstApplied(a, b), FirstApplied(b, a)
+	first := FirstApplied(a, b)
+	second := FirstApplied(b, a)
 	if first == 0 || second == 0 {
 		return first + second
 	}
@@ -132,7 +133,8 @@ func (h *History) Put(o *datanodepb.Outcomes, last datanode.Position) (notable b
 	if differs == 0 {
 		return h.extend(o, last)
 	}
-	later, end := h.slice(last.Seq, h.last.Seq), h.last
+	later := h.slice(last.Seq, h.last.Seq)
+	end := h.last
 	h.truncate(datanode.Position{Seq: differs - 1})
 	h.extend(o, last)
 	h.extend(later, end)
@@ -182,8 +184,10 @@ func (h *History) Reset() {
 
 // reset makes the range an empty one at the entry start.
 func (h *History) reset(start datanode.Position) {
-	h.after, h.last = start.Seq, start
-	h.refused, h.messages = nil, nil
+	h.after = start.Seq
+	h.last = start
+	h.refused = nil
+	h.messages = nil
 	h.markUnsaved(0)
 }
 
@@ -192,7 +196,8 @@ func (h *History) markUnsaved(after uint64) {
 		h.savedThrough = min(h.savedThrough, after)
 		return
 	}
-	h.unsaved, h.savedThrough = true, after
+	h.unsaved = true
+	h.savedThrough = after
 	h.journal.noteUnsaved(h)
 }
 

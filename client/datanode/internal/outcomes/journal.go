@@ -123,11 +123,14 @@ func (j *Journal) BuildName(id uint32) string {
 // takeRecords encodes everything, or only what the file lacks.
 func (j *Journal) takeRecords(all bool) (data []byte) {
 	j.mu.Lock()
-	histories, builds := j.unsaved, j.builds[len(j.builds)-j.unsavedBuilds:]
+	histories := j.unsaved
+	builds := j.builds[len(j.builds)-j.unsavedBuilds:]
 	if all {
-		histories, builds = slices.Collect(maps.Values(j.histories)), j.builds
+		histories = slices.Collect(maps.Values(j.histories))
+		builds = j.builds
 	}
-	j.unsaved, j.unsavedBuilds = nil, 0
+	j.unsaved = nil
+	j.unsavedBuilds = 0
 	j.mu.Unlock()
 	for _, name := range builds {
 		data = appendRecord(data, &datanodepb.OutcomeRecord{Build: name})
@@ -174,7 +177,8 @@ func (j *Journal) discardFile() {
 func (j *Journal) Sync() error {
 	j.fileMu.Lock()
 	j.write()
-	needed, usable := j.writes, j.file != nil
+	needed := j.writes
+	usable := j.file != nil
 	j.fileMu.Unlock()
 
 	j.syncMu.Lock()
@@ -184,7 +188,8 @@ func (j *Journal) Sync() error {
 	}
 	j.fileMu.Lock()
 	j.write()
-	file, writes := j.file, j.writes
+	file := j.file
+	writes := j.writes
 	j.fileMu.Unlock()
 	if file == nil || file.Sync() != nil { // after a failed sync, the next one may succeed without the data
 		return j.rewrite()
@@ -219,7 +224,8 @@ func (j *Journal) rewrite() (err error) {
 	if err != nil {
 		return fmt.Errorf("%w: record the outcomes of writes: %w", datanode.ErrStorageFailed, err)
 	}
-	j.size, j.rewrittenSize = int64(len(data)), int64(len(data))
+	j.size = int64(len(data))
+	j.rewrittenSize = int64(len(data))
 	j.syncedWrites = j.writes
 	return nil
 }

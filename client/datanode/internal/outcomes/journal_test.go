@@ -61,7 +61,8 @@ type model struct {
 
 func (m *model) put(o *datanodepb.Outcomes, replaces bool) {
 	if o.GetAfterSequence() > m.last {
-		m.after, m.last = o.GetAfterSequence(), o.GetAfterSequence()
+		m.after = o.GetAfterSequence()
+		m.last = o.GetAfterSequence()
 	}
 	for seq := max(m.after, o.GetAfterSequence()) + 1; seq <= o.GetLastSequence(); seq++ {
 		if replaces || seq > m.last {
@@ -88,7 +89,8 @@ func TestJournalAgainstAModel(t *testing.T) {
 	dir := t.TempDir()
 	rapid.Check(t, func(t *rapid.T) {
 		must(t, os.RemoveAll(config(dir).Path))
-		j, m := open(t, dir), &model{refused: map[uint64]bool{}}
+		j := open(t, dir)
+		m := &model{refused: map[uint64]bool{}}
 		defer func() { j.discardFile() }()
 		must(t, j.Maintain())
 		draw := func() (*datanodepb.Outcomes, datanode.Position) {
@@ -110,12 +112,14 @@ func TestJournalAgainstAModel(t *testing.T) {
 			case "trim":
 				seq := rapid.Uint64Range(m.after, m.last).Draw(t, "seq")
 				j.History(replica).Trim(seq, 1)
-				if m.after = j.History(replica).Slice(0, everything).GetAfterSequence(); m.after > seq {
+				m.after = j.History(replica).Slice(0, everything).GetAfterSequence()
+				if m.after > seq {
 					t.Fatalf("the outcomes up to %d are gone", m.after)
 				}
 			case "reset":
 				j.History(replica).Reset()
-				m.after, m.last = 0, 0
+				m.after = 0
+				m.last = 0
 			case "maintain":
 				must(t, j.Maintain())
 			case "kill":

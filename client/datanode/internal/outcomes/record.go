@@ -33,7 +33,8 @@ func decodeRecords(data []byte, use func(*datanodepb.OutcomeRecord)) error {
 			return io.ErrUnexpectedEOF
 		}
 		end := headerBytes + int(binary.BigEndian.Uint32(data))
-		body, record := data[headerBytes:end], &datanodepb.OutcomeRecord{}
+		body := data[headerBytes:end]
+		record := &datanodepb.OutcomeRecord{}
 		if len(body) == 0 || crc32.Checksum(body, castagnoli) != binary.BigEndian.Uint32(data[4:]) {
 			return errChecksum
 		}
