@@ -84,6 +84,10 @@ func TestPlantedImportsAreCaught(t *testing.T) {
 		{"server", "internal/devtools/seed", "Metasrv must never link Testing: cmd/metasrv -> server -> internal/devtools/seed"},
 		{"deploy/controller", "client/clienttest", "Controller must never link Fixtures"},
 		{"client/clienttest", "server", "Fixtures must never link Server"},
+		{"client/frontend", "client/datanode/replicatedtest", "Client must never link Server"},
+		{"client/datanode/replicated", "client/datanode/replicatedtest", "Replication must never link Server"},
+		{"client/datanode/shared/s3", "client/datanode/replicatedtest", "Bucket must never link Server"},
+		{"examples/kv", "client/datanode/replicatedtest", "Examples must never link Server"},
 		{"client", "internal/tracing", "Client must never link internal/tracing"},
 		{"internal/unlisted", ".", "internal/unlisted is in no layer"},
 	} {
