@@ -322,9 +322,17 @@ endef
 
 # In a private mount namespace, the disks of the datanodes are unmounted even if the test is killed.
 .PHONY: kit-history
-kit-history: pebble ## Check histories of examples/pebble under faults and power cuts, for DURATION from SEED (ONLY='power cut')
+kit-history: pebble ## Check histories of examples/pebble under faults and power cuts, for DURATION from SEED (ONLY='power cut'); then release-history
 	@$(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/metasrv
 	$(KIT_HISTORY) -program $(BIN)/pebble
+	$(if $(ONLY),,$(MAKE) release-history)
+
+.PHONY: release-history
+release-history: ## Check histories across upgrades, rollbacks and crashes of a program on the kit: a round for each minute of DURATION (ONLY=gated/engine)
+	@$(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/metasrv
+	for n in 1 2; do $(GO) build -ldflags "-X main.number=$$n" -o $(BIN)/disputed-$$n ./internal/devtools/disputed/datanode; done
+	$(GO) test -count=1 -v -timeout 0 -parallel 6 ./internal/devtools/kithistory -run '^TestReleases$$//$(ONLY)' \
+	  -metasrv $(BIN)/metasrv -disputed $(BIN)/disputed -duration $(DURATION)
 
 MINIO ?= minio
 KV_HISTORY = $(GO) test -count=1 -v -timeout 30m ./internal/devtools/kithistory -metasrv $(BIN)/metasrv -program $(BIN)/kv -compare-and-set=false

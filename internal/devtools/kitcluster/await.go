@@ -32,8 +32,10 @@ func (c *Cluster) Await(ctx context.Context, check func(context.Context) error) 
 	}
 }
 
-// checkRegistered returns nil if the current process of each datanode has registered, and has sent
-// a heartbeat since. Before that, metasrv may show the last report of a killed process.
+// AwaitRegistered waits until the current process of each datanode has registered, and has sent a
+// heartbeat since. Before that, metasrv may show the last report of a killed process.
+func (c *Cluster) AwaitRegistered(ctx context.Context) error { return c.Await(ctx, c.checkRegistered) }
+
 func (c *Cluster) checkRegistered(ctx context.Context) error {
 	asked := time.Now().UnixMilli()
 	resp, err := c.Client.Metasrv().Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{})
@@ -52,17 +54,23 @@ func (c *Cluster) checkRegistered(ctx context.Context) error {
 	return nil
 }
 
+// ListRegions returns the regions of the table, or an error if it has none.
+func (c *Cluster) ListRegions(ctx context.Context) ([]*metasrvpb.RegionInfo, error) {
+	resp, err := c.Client.Metasrv().Cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{})
+	if err == nil && len(resp.GetRegions()) == 0 {
+		return nil, errors.New("the table has no regions")
+	}
+	return resp.GetRegions(), err
+}
+
 // awaitRegions waits until check accepts the regions of the table.
 func (c *Cluster) awaitRegions(ctx context.Context, check func([]*metasrvpb.RegionInfo) error) error {
 	return c.Await(ctx, func(ctx context.Context) error {
-		resp, err := c.Client.Metasrv().Cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{})
+		regions, err := c.ListRegions(ctx)
 		if err != nil {
 			return err
 		}
-		if len(resp.GetRegions()) == 0 {
-			return errors.New("the table has no regions")
-		}
-		return check(resp.GetRegions())
+		return check(regions)
 	})
 }
 
@@ -82,21 +90,25 @@ func (c *Cluster) Leader(ctx context.Context) (node int, err error) {
 
 // AwaitInSync waits until all replicas are in sync, and the running processes have reported them.
 func (c *Cluster) AwaitInSync(ctx context.Context) error {
-	if err := c.Await(ctx, c.checkRegistered); err != nil {
+	if err := c.AwaitRegistered(ctx); err != nil {
 		return err
 	}
-	return c.awaitRegions(ctx, func(regions []*metasrvpb.RegionInfo) error {
-		for _, region := range regions {
-			inSync := 0
-			for _, replica := range region.GetReplicas() {
-				if replica.GetInSync() && !replica.GetLost() && replica.GetStat() != nil {
-					inSync++
-				}
-			}
-			if inSync < c.replicas() || region.GetProblem() != "" {
-				return fmt.Errorf("region %v has %d replicas in sync: %v", metasrv.RegionID(region.GetRegionId()), inSync, region)
+	return c.Await(ctx, c.CheckInSync)
+}
+
+// CheckInSync returns nil if metasrv shows all replicas in sync.
+func (c *Cluster) CheckInSync(ctx context.Context) error {
+	regions, err := c.ListRegions(ctx)
+	for _, region := range regions {
+		inSync := 0
+		for _, replica := range region.GetReplicas() {
+			if replica.GetInSync() && !replica.GetLost() && replica.GetStat() != nil {
+				inSync++
 			}
 		}
-		return nil
-	})
+		if inSync < c.replicas() || region.GetProblem() != "" {
+			return fmt.Errorf("region %v has %d replicas in sync: %v", metasrv.RegionID(region.GetRegionId()), inSync, region)
+		}
+	}
+	return err
 }

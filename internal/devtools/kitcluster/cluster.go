@@ -44,6 +44,8 @@ type Config struct {
 	MetasrvFlags []string
 	// Store is the location of a shared store, or empty. With one, each region has one replica.
 	Store string
+	// NodeFlags are further flags of all datanodes.
+	NodeFlags []string
 	// NodeEnv has further environment variables, by the index of a datanode.
 	NodeEnv map[int][]string
 	// Links carries the calls to the datanodes, if it is not nil.
@@ -116,7 +118,7 @@ func (c *Cluster) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := c.Await(ctx, c.checkRegistered); err != nil {
+	if err := c.AwaitRegistered(ctx); err != nil {
 		return err
 	}
 	if err := c.createTable(ctx); err != nil {
@@ -161,6 +163,7 @@ func (c *Cluster) StartNode(node int) (err error) {
 	c.started[node] = time.Now()
 	program := cmp.Or(c.Released[node], c.Datanode)
 	cmd := exec.Command(program, "-id", fmt.Sprint(node+1), "-addr", c.nodeAddrs[node], "-metasrv", c.grpcAddr)
+	cmd.Args = append(cmd.Args, c.NodeFlags...)
 	if c.Store != "" {
 		cmd.Args = append(cmd.Args, "-store", c.Store)
 	} else {

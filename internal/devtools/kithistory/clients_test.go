@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/client/datanode/replicated"
+	"github.com/metasrv/metasrv/internal/devtools/disputed"
 	"github.com/metasrv/metasrv/internal/devtools/kitcluster"
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
@@ -31,12 +32,22 @@ type frontend struct {
 	db      *replicated.Client
 	history *history
 	random  *rand.Rand
+	// With disputes, two thirds of the values are disputed, and cold values are small.
+	disputes bool
 }
 
 // run sends requests until ctx is done.
 func (f *frontend) run(ctx context.Context) {
-	for n := 0; loadgen.Sleep(ctx, time.Duration(f.random.Int64N(int64(maxPause)))); n++ {
-		if unique := fmt.Sprint(f.id, "-", n); f.id < hotClients {
+	pause := maxPause
+	if f.disputes {
+		pause *= 3 // several clusters share the machine
+	}
+	for n := 0; loadgen.Sleep(ctx, time.Duration(f.random.Int64N(int64(pause)))); n++ {
+		unique := fmt.Sprint(f.id, "-", n)
+		if f.disputes && n%3 > 0 {
+			unique = disputed.Value(unique, uint32(n%3))
+		}
+		if f.id < hotClients {
 			f.useHotKey(ctx, unique)
 		} else {
 			f.useColdKey(ctx, unique)
@@ -65,7 +76,7 @@ func (f *frontend) useHotKey(ctx context.Context, unique string) {
 
 func (f *frontend) useColdKey(ctx context.Context, unique string) {
 	key, value := f.history.keyOf(hotKeys+f.random.IntN(coldKeys)), []byte(unique)
-	for len(value) < coldValueBytes {
+	for !f.disputes && len(value) < coldValueBytes {
 		value = append(value, byte(f.random.Uint32()))
 	}
 	if _, err := f.read(ctx, key); err == nil {
@@ -87,8 +98,12 @@ func (f *frontend) write(ctx context.Context, key string, op operation) error {
 	if op.kind == compareAndSet {
 		request = "\xff" + op.old + "\xff" + op.value
 	}
+	var dataVersion uint32
+	if disputed.IsDisputed(op.value) && f.id%4 == 1 {
+		dataVersion = 2 // ErrDataVersion must leave no effect, either
+	}
 	began := f.history.tick()
-	_, err := f.db.Write(ctx, kitcluster.Table, key, []byte(request))
+	_, err := f.db.WriteWithVersion(ctx, kitcluster.Table, key, []byte(request), dataVersion)
 	op.value, op.outcome = shorten(op.value), outcomeOf(err)
 	f.history.record(f.id, key, began, op)
 	return err
@@ -98,7 +113,7 @@ func outcomeOf(err error) outcome {
 	switch {
 	case err == nil:
 		return succeeded
-	case errors.Is(err, replicated.ErrRefused):
+	case errors.Is(err, replicated.ErrRefused), errors.Is(err, replicated.ErrDataVersion):
 		return refused
 	}
 	return unknown

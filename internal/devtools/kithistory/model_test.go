@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/anishathalye/porcupine"
+
+	"github.com/metasrv/metasrv/internal/devtools/disputed"
 )
 
 type kind string
@@ -42,13 +44,16 @@ func (op operation) during(client int, began, ended int64) porcupine.Operation {
 	return porcupine.Operation{ClientId: client, Input: op, Call: began, Return: ended}
 }
 
-// keyModel is the sequential specification of one key.
+// keyModel is the sequential specification of one key. A write of a disputed value may be applied
+// or refused, but only as its client has seen it.
 var keyModel = porcupine.Model{
 	Init: func() any { return "" },
 	Step: func(state, input, _ any) (bool, any) {
 		switch op := input.(operation); {
 		case op.kind == get:
 			return op.outcome == succeeded && op.value == state, state
+		case op.outcome == refused && disputed.IsDisputed(op.value):
+			return true, state
 		case op.kind == compareAndSet && op.old != state:
 			return op.outcome != succeeded, state
 		default:
@@ -59,6 +64,7 @@ var keyModel = porcupine.Model{
 }
 
 func TestKeyModel(t *testing.T) {
+	either := disputed.Value("b", 2)
 	read := func(value string) operation { return operation{get, "", value, succeeded} }
 	for name, test := range map[string]struct {
 		afterPutOfA []operation
@@ -74,6 +80,10 @@ func TestKeyModel(t *testing.T) {
 		"mismatch":         {[]operation{{compareAndSet, "", "b", refused}, read("a")}, true},
 		"ignored mismatch": {[]operation{{compareAndSet, "", "b", succeeded}}, false},
 		"unknown mismatch": {[]operation{{compareAndSet, "", "b", unknown}, read("b")}, false},
+		"refused dispute":  {[]operation{{put, "", either, refused}, read("a")}, true},
+		"applied dispute":  {[]operation{{put, "", either, succeeded}, read(either)}, true},
+		"late dispute":     {[]operation{{put, "", either, refused}, read(either)}, false},
+		"lost dispute":     {[]operation{{put, "", either, succeeded}, read("a")}, false},
 	} {
 		var history []porcupine.Operation
 		for i, op := range append([]operation{{put, "", "a", succeeded}}, test.afterPutOfA...) {

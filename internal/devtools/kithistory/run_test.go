@@ -36,6 +36,8 @@ type run struct {
 	history *history
 	// disks is nil if the machine can't mount them.
 	disks []*disk
+	// disputes is true if the datanodes run package disputed.
+	disputes bool
 }
 
 func newRun(t *testing.T) *run {
@@ -126,7 +128,7 @@ func (r *run) startClients() (stop func()) {
 	for id := range hotClients + coldClients {
 		db, err := r.NewClient()
 		must(r.t, err)
-		f := &frontend{id: id, db: db, history: r.history, random: rand.New(rand.NewPCG(r.random.Uint64(), 0))}
+		f := &frontend{id: id, db: db, history: r.history, random: rand.New(rand.NewPCG(r.random.Uint64(), 0)), disputes: r.disputes}
 		clients.Go(func() {
 			defer db.Close()
 			f.run(ctx)
@@ -168,11 +170,16 @@ func (r *run) chooseNode() int {
 }
 
 func (r *run) awaitProgress() {
+	must(r.t, r.Await(r.t.Context(), r.progressFromNow(writesBetweenFaults)))
+}
+
+// progressFromNow returns a check that passes once want further writes are acknowledged.
+func (r *run) progressFromNow(want int64) func(context.Context) error {
 	before := r.history.acknowledgedWrites.Load()
-	must(r.t, r.Await(r.t.Context(), func(context.Context) error {
-		if writes := r.history.acknowledgedWrites.Load() - before; writes < writesBetweenFaults {
+	return func(context.Context) error {
+		if writes := r.history.acknowledgedWrites.Load() - before; writes < want {
 			return fmt.Errorf("only %d writes were acknowledged since the last fault", writes)
 		}
 		return nil
-	}))
+	}
 }
