@@ -25,9 +25,10 @@ func read(t *testing.T, file string) string {
 	return string(text)
 }
 
+// The later blocks of the guide belong to examples/stock.
 func TestGuideHasTheWholeProgram(t *testing.T) {
 	_, main, _ := strings.Cut(read(t, "main.go"), "\n")
-	if diff := cmp.Diff(read(t, "store.go")+"\n"+main, strings.Join(doctest.Blocks(t, mainGuide, "go"), "\n")); diff != "" {
+	if diff := cmp.Diff(read(t, "store.go")+"\n"+main, strings.Join(doctest.Blocks(t, mainGuide, "go")[:3], "\n")); diff != "" {
 		t.Error(diff)
 	}
 }
