@@ -34,7 +34,8 @@ func TestUpgrade(t *testing.T) {
 	t.Parallel()
 	c := replicatedtest.NewCluster(t, release1)
 	c.CreateTable(table, 2)
-	ctx, db := t.Context(), c.Client
+	ctx := t.Context()
+	db := c.Client
 
 	// While the version is held, release 2 keeps the old rules, and a rollback works.
 	c.HoldDataVersion()
