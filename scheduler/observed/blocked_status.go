@@ -29,11 +29,15 @@ func (c *Cluster) blockedRegion(region *storagepb.RegionRecord) (found nodehealt
 		return found, false
 	}
 	for _, r := range region.Replicas {
-		if r.InSync && !c.Condition(r).Gone() {
-			found.Nodes = append(found.Nodes, metasrv.NodeID(r.NodeId))
-		}
 		if b, blocked := c.blockOf(r); blocked && r.InSync && found.Cause == "" {
 			found.Blocked = b
+		}
+	}
+	for _, r := range region.Replicas {
+		b, blocked := c.blockOf(r)
+		needsAnother := blocked && b.Need() != found.Need()
+		if r.InSync && !c.Condition(r).Gone() && !needsAnother {
+			found.Nodes = append(found.Nodes, metasrv.NodeID(r.NodeId))
 		}
 	}
 	slices.Sort(found.Nodes)

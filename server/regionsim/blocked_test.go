@@ -115,6 +115,18 @@ func TestRegionWaitsWhileAllReplicasAreBlocked(t *testing.T) {
 	})
 }
 
+func TestAdviceNamesOnlyTheNodesThatNeedTheBuild(t *testing.T) {
+	runScenario(t, 3, defaults, func(_ *testing.T, c *scenario) {
+		region := c.table("t", 1, 3)[0]
+		leader, followers, _ := c.roles(region)
+		for _, n := range append(followers, leader) {
+			c.blockWith(region, &metasrvpb.BlockedReplica{NeededBuild: fmt.Sprint("for-", n.id), Cause: "refused"}, n)
+		}
+		first := c.region(region).GetReplicas()[0].GetPeer().GetId()
+		c.wantBlockedOutage(fmt.Sprintf("Run build for-%d on node %d, and wait", first, first))
+	})
+}
+
 func TestBlockedReplicasDontReplaceADeadLeader(t *testing.T) {
 	runScenario(t, 3, defaults, func(_ *testing.T, c *scenario) {
 		region := c.table("t", 1, 3, unclean)[0]
