@@ -27,7 +27,8 @@ const (
 	sealedFormat = 2
 	// sharedLogFormat applies after OpenShared. Earlier releases would find no logs.
 	sharedLogFormat = 3
-	// versionedFormat applies after RequireDataVersions. Earlier releases would ignore the versions.
+	// versionedFormat applies after RequireDataVersions. Earlier releases would ignore the
+	// versions.
 	versionedFormat = 4
 	// replicaPrefix begins the names of all files and folders of replicas.
 	replicaPrefix = "region-"

@@ -105,8 +105,8 @@ func (b Blocked) String() string {
 type BlockedRegion struct {
 	// Blocked is one of its replicas.
 	Blocked
-	// Nodes has the nodes of its in-sync replicas that need no other program, unless the region is in
-	// SharedStore.
+	// Nodes has the nodes of its in-sync replicas that need no other program, unless the region is
+	// in SharedStore.
 	Nodes       []metasrv.NodeID
 	SharedStore metasrv.StoreID
 }

@@ -11,8 +11,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// inconsistentPrefix begins the divergedFile of a blocked replica. The needed build and the cause follow,
-// on a line each. Release 0.4.0 takes the replica for damaged.
+// inconsistentPrefix begins the divergedFile of a blocked replica. The needed build and the cause
+// follow, on a line each. Release 0.4.0 takes the replica for damaged.
 const inconsistentPrefix = "the state must be replaced by a snapshot\n"
 
 // blockage is the reason why a program can't go on with a log. The replica keeps its files and

@@ -2,6 +2,7 @@ package replicated
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
@@ -61,9 +62,8 @@ func copyFile(to io.Writer, path string) error {
 	if err != nil {
 		return err
 	}
-	defer file.Close()
 	_, err = io.Copy(to, file)
-	return err
+	return errors.Join(err, file.Close())
 }
 
 // agreesOn reports whether this build gives an entry the same outcome as the build that has logged
@@ -79,19 +79,18 @@ func (b *build) agreesWith(peer string, versions datanode.DataVersions) bool {
 
 func (b *build) lowestVersion() uint32 { return max(1, b.versions.Lowest) }
 
-// versionToLog returns the data version of a region's next entry. cohort is the one that metasrv has
-// named.
+// versionToLog returns the data version of a region's next entry. cohort is the one that metasrv
+// has named.
 func (b *build) versionToLog(region, cohort uint32) uint32 {
 	return max(1, region, min(cohort, b.versions.Highest))
 }
 
 // stamp says in an entry who has logged it, and under which data version.
-func (b *build) stamp(e *datanodepb.Entry, version uint32) *datanodepb.Entry {
+func (b *build) stamp(e *datanodepb.Entry, version uint32) {
 	e.Build = b.id
 	if b.versions.IsDeclared() {
 		e.DataVersion = version
 	}
-	return e
 }
 
 // checkVersion returns a blockage unless the build supports the data version of what.

@@ -10,8 +10,8 @@ import (
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
-// outcomeChecker makes a state machine give each write its recorded outcome, and says when the machine may
-// decide an outcome itself. It serves one series of entries.
+// outcomeChecker makes a state machine give each write its recorded outcome, and says when the
+// machine may decide an outcome itself. It serves one series of entries.
 type outcomeChecker struct {
 	// build is nil if the entries are only counted. Any version and any outcome is then right.
 	build *build
@@ -26,8 +26,8 @@ type outcomeChecker struct {
 	waits bool
 	// stopsAtOnce is true for a StateMachine, which loses nothing by getting one write at a time.
 	stopsAtOnce bool
-	// The entries up to replayThrough were logged before this process began. Up to acceptThrough, an
-	// operator has accepted the loss of the writes that the program refuses.
+	// The entries up to replayThrough were logged before this process began. Up to acceptThrough,
+	// an operator has accepted the loss of the writes that the program refuses.
 	replayThrough, acceptThrough uint64
 
 	// messages has the refusals of the series.

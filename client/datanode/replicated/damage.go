@@ -22,8 +22,8 @@ import (
 const (
 	// divergedFile keeps a replica with a wrong state from serving. It has the reason.
 	divergedFile = "DIVERGED"
-	// With acceptLossFile, an operator has a damaged replica opened with what is left of it. A blocked
-	// one then goes on without the writes that its program refuses.
+	// With acceptLossFile, an operator has a damaged replica opened with what is left of it. A
+	// blocked one then goes on without the writes that its program refuses.
 	acceptLossFile = "ACCEPT-LOSS"
 )
 

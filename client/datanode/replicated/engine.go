@@ -87,8 +87,9 @@ type Batch struct {
 	Schema *metasrvpb.TableSchema
 	Writes []Write
 	// DataVersion is the version under whose rules the writes are applied, and the rows are stored.
-	// It never falls, and rises at the same place in the log on each replica. If the program declares
-	// versions, a machine gets an empty batch with the version of a snapshot before its first Load.
+	// It never falls, and rises at the same place in the log on each replica. If the program
+	// declares versions, a machine gets an empty batch with the version of a snapshot before its
+	// first Load.
 	DataVersion uint32
 }
 

@@ -52,7 +52,8 @@ func (f *fetchBackoff) count(leaderBuild *string) {
 	f.leaderBuild = leaderBuild
 }
 
-// wantsSnapshot reports whether the replica is blocked, and should ask its leader for a snapshot now.
+// wantsSnapshot reports whether the replica is blocked, and should ask its leader for a snapshot
+// now.
 func (r *replica) wantsSnapshot() bool {
 	b := r.blocked.Load()
 	return b != nil && b.NeededDataVersion <= max(1, r.s.build.versions.Highest) && r.fetches.isDue(r.leaderBuild.Load())

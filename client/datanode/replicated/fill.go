@@ -170,8 +170,8 @@ func (r *replica) versionOf(p *frozenProgress) uint32 {
 	return cmp.Or(p.version, r.s.build.lowestVersion())
 }
 
-// replay applies the source's log to a copy, up to last. With waits, it first waits briefly for each
-// outcome. If another build has logged a write, it always waits, and for longer.
+// replay applies the source's log to a copy, up to last. With waits, it first waits briefly for
+// each outcome. If another build has logged a write, it always waits, and for longer.
 func (s source) replay(ctx context.Context, p *progress, last uint64, to applier, waits bool) error {
 	began := time.Now()
 	if waits && p.applied.Seq < last {

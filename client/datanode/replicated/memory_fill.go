@@ -23,8 +23,9 @@ const (
 // Splitter is a StateMachine whose regions can be split and merged.
 type Splitter interface {
 	// CopyKeys adds the keys of from for which keep returns true. from has the receiver's type,
-	// schema and data version. It must stay unchanged, and is closed later, so the two may share only immutable
-	// values. Like Apply, CopyKeys must be deterministic. After an error, the split is rolled back.
+	// schema and data version. It must stay unchanged, and is closed later, so the two may share
+	// only immutable values. Like Apply, CopyKeys must be deterministic. After an error, the split
+	// is rolled back.
 	CopyKeys(from StateMachine, keep func(key string) bool) error
 }
 

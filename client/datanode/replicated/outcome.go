@@ -24,11 +24,12 @@ type outcomeState struct {
 	// inGap and lost are as in the outcomeChecker.
 	inGap atomic.Bool
 	lost  atomic.Uint64
-	// replayThrough and acceptThrough are for the outcomeChecker. They are set when the replica opens.
+	// replayThrough and acceptThrough are for the outcomeChecker. They are set when the replica
+	// opens.
 	replayThrough, acceptThrough uint64
 
-	// unconfirmed and systemRefusal are as in the outcomeChecker. All in-sync replicas have recorded the outcomes
-	// up to confirmed.
+	// unconfirmed and systemRefusal are as in the outcomeChecker. All in-sync replicas have
+	// recorded the outcomes up to confirmed.
 	unconfirmed, systemRefusal, confirmed atomic.Uint64
 	// urgent counts the changes of history that must be durable before a response. The first synced
 	// ones are.
@@ -197,8 +198,8 @@ func (r *replica) syncOutcomes() error {
 	return nil
 }
 
-// compareWithFollower takes the outcomes that only the follower has recorded. It returns an error if
-// the response shows that one of the two must be rebuilt.
+// compareWithFollower takes the outcomes that only the follower has recorded. It returns an error
+// if the response shows that one of the two must be rebuilt.
 func (r *replica) compareWithFollower(p datanode.Progress, resp *datanodepb.AppendResponse) error {
 	theirs := resp.GetOutcomes()
 	seq := outcomes.FirstApplied(r.current.Load().outcomes(0), theirs)

@@ -153,7 +153,8 @@ func TestEngineThatIsAheadGivesWayToItsSuccessor(t *testing.T) {
 	}
 }
 
-// The leader has got a snapshot, and has released its log. A follower has that log, but no outcomes.
+// The leader has got a snapshot, and has released its log. A follower has that log, but no
+// outcomes.
 func TestLeaderNamesOutcomesBeforeItsLog(t *testing.T) {
 	suite.Simulation(t)
 	simulateReleases(t, []string{memoryKind}, lenient, func(t *testing.T, c *releaseCluster) {

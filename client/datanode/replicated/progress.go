@@ -119,9 +119,9 @@ func (p *progress) begin(first *datanodepb.Entry, f *outcomeChecker) error {
 	return nil
 }
 
-// newWrites returns the first entries, as long as they are writes of one epoch and data version that
-// must be applied. So an entry is only skipped once all earlier ones are recorded, whatever the
-// batches are. A write that was refused has its Refusal.
+// newWrites returns the first entries, as long as they are writes of one epoch and data version
+// that must be applied. So an entry is only skipped once all earlier ones are recorded, whatever
+// the batches are. A write that was refused has its Refusal.
 func (p *progress) newWrites(entries []*datanodepb.Entry, f *outcomeChecker) []Write {
 	entries = entries[:min(len(entries), maxBatchWrites)]
 	if f.needsOwnBatch(p.applied.Seq+1, entries[0]) {
@@ -141,7 +141,8 @@ func (p *progress) newWrites(entries []*datanodepb.Entry, f *outcomeChecker) []W
 	return writes
 }
 
-// applyWrites applies one batch. entries has an entry for each write, or one entry that is no write.
+// applyWrites applies one batch. entries has an entry for each write, or one entry that is no
+// write.
 func (p *progress) applyWrites(entries []*datanodepb.Entry, writes []Write, to applier, f *outcomeChecker) error {
 	if len(writes) > 0 {
 		if err := f.checkKnown(p.applied.Seq+1, entries[0]); err != nil {

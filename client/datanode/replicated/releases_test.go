@@ -27,7 +27,8 @@ var disputed = []byte("disputed")
 type release struct {
 	build    string
 	versions datanode.DataVersions
-	// refusesFrom is the first data version in which it refuses value, or 0. The default is disputed.
+	// refusesFrom is the first data version in which it refuses value, or 0. The default is
+	// disputed.
 	refusesFrom uint32
 	value       string
 	// unreadable makes Restore fail.

@@ -29,14 +29,14 @@ var errClosed = metasrv.ErrNotReady.With("the replica is closed")
 
 // backend keeps the state of one replica in a StateMachine or in an Engine.
 type backend interface {
-	// create saves an empty state, and load opens the saved one. They run before all other calls. If
-	// the program can't use the state, load returns the header and a blockage.
+	// create saves an empty state, and load opens the saved one. They run before all other calls.
+	// If the program can't use the state, load returns the header and a blockage.
 	create() error
 	load() (*datanodepb.SnapshotHeader, error)
 	// The caller of apply, keepPosition and close has the replica's turn and its lock.
 	apply(Batch) error
-	// keepPosition makes sure that a restart goes on after the given entry at the latest, although the
-	// last batch but one has named a later one.
+	// keepPosition makes sure that a restart goes on after the given entry at the latest, although
+	// the last batch but one has named a later one.
 	keepPosition(datanode.Position) error
 	close() error
 	// The caller of query has the read lock.

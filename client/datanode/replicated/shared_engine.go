@@ -27,7 +27,8 @@ type objectEngine struct {
 	minLogBytes int64
 	// snapshotMemory has snapshotBudget.
 	snapshotMemory *semaphore.Weighted
-	// stopBegan ends when the datanode begins to stop, and saving when it has no more time for that.
+	// stopBegan ends when the datanode begins to stop, and saving when it has no more time for
+	// that.
 	stopBegan, saving context.Context
 	// closing has the regions that store their last objects.
 	closing sync.WaitGroup

@@ -21,7 +21,8 @@ func (e *objectEngine) isHandedOver(opening context.Context) bool {
 	return !e.failed.Load() && errors.Is(context.Cause(opening), shared.ErrHandover)
 }
 
-// awaitClosing waits for the regions that store their last objects, until the stop has no more time.
+// awaitClosing waits for the regions that store their last objects, until the stop has no more
+// time.
 func (e *objectEngine) awaitClosing() {
 	closed := make(chan struct{})
 	go func() {

@@ -68,8 +68,8 @@ func (r *sharedRegion) apply(batch *datanodepb.AppendRequest, recorded *datanode
 	return nil
 }
 
-// recordOutcomes stores a batch without entries, if the last outcomes depend on the build. The caller
-// has the turn.
+// recordOutcomes stores a batch without entries, if the last outcomes depend on the build. The
+// caller has the turn.
 func (r *sharedRegion) recordOutcomes(ctx context.Context) error {
 	if r.unrecorded == nil || r.engine.build.versions.IsDeclared() {
 		return nil

@@ -42,7 +42,8 @@ type sharedRegion struct {
 	// turn is held from an append until it is applied, and during a snapshot.
 	turn chan struct{}
 	work sync.WaitGroup
-	// checkpointSeq and checkpointVersion are the last entry and the data version of the last checkpoint.
+	// checkpointSeq and checkpointVersion are the last entry and the data version of the last
+	// checkpoint.
 	checkpointSeq, checkpointVersion atomic.Uint64
 
 	// The turn guards the fields up to mu. unreplayed is the last batch that an opening has read.

@@ -85,8 +85,8 @@ func (s *storage) saveStates(ctx context.Context) error {
 	return errors.Join(err, s.checkpoint(unsaved...))
 }
 
-// hasUnsavedState is also true for a blocked replica. Its log may have writes of two builds, each of
-// which can only go on where the other has stopped.
+// hasUnsavedState is also true for a blocked replica. Its log may have writes of two builds, each
+// of which can only go on where the other has stopped.
 func (r *replica) hasUnsavedState() bool {
 	b := r.blocked.Load()
 	return (b == nil || !b.inconsistent) && r.applied().Seq > r.checkpointSeq.Load()

@@ -41,9 +41,9 @@ type Creator interface {
 
 // HandoverPreparer is a region that stores something for its next owner when its datanode stops.
 type HandoverPreparer interface {
-	// PrepareHandover is called once the region has lost its lease during the stop. metasrv chooses the
-	// next owner after it returns, so clients wait meanwhile. ctx lasts a second. In other handovers,
-	// the next owner waits for Engine.Close instead.
+	// PrepareHandover is called once the region has lost its lease during the stop. metasrv chooses
+	// the next owner after it returns, so clients wait meanwhile. ctx lasts a second. In other
+	// handovers, the next owner waits for Engine.Close instead.
 	PrepareHandover(ctx context.Context)
 }
 

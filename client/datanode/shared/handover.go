@@ -26,7 +26,8 @@ func (n *Node[R]) prepareHandovers(ctx context.Context) {
 	}
 }
 
-// takeForHandover returns the region if it is due for PrepareHandover, which then counts as a request.
+// takeForHandover returns the region if it is due for PrepareHandover, which then counts as a
+// request.
 func (o *opening[R]) takeForHandover() HandoverPreparer {
 	o.mu.Lock()
 	defer o.mu.Unlock()

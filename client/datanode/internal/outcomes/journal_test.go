@@ -16,6 +16,7 @@ import (
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
 	"github.com/metasrv/metasrv/client/datanode/internal/writeids"
+	"github.com/metasrv/metasrv/internal/devtools/seed/property"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
@@ -87,7 +88,7 @@ func (m *model) check(t *rapid.T, h *History) {
 
 func TestJournalAgainstAModel(t *testing.T) {
 	dir := t.TempDir()
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		must(t, os.RemoveAll(config(dir).Path))
 		j := open(t, dir)
 		m := &model{refused: map[uint64]bool{}}
