@@ -41,7 +41,7 @@ func (v DataVersions) Proto() *metasrvpb.DataVersionRange {
 
 func (v DataVersions) validate() error {
 	if v.IsDeclared() && (v.Lowest == 0 || v.Lowest > v.Highest) {
-		return metasrv.InvalidArgument("DataVersions", "is %d to %d, but Lowest must be at least 1, and at most Highest", v.Lowest, v.Highest)
+		return metasrv.InvalidArgument("DataVersions", "Lowest is %d and Highest is %d, but Lowest must be from 1 to Highest", v.Lowest, v.Highest)
 	}
 	return nil
 }

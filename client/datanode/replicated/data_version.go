@@ -1,6 +1,9 @@
 package replicated
 
 import (
+	"cmp"
+	"log/slog"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -26,6 +29,15 @@ type VersionedMachine interface {
 	// The first call precedes all others: before Restore, it has the version of the snapshot. The
 	// version then only rises, at the same place in the log on each replica and in each replay.
 	SetDataVersion(version uint32)
+}
+
+// warnIfUnversioned points to a misspelled method. It is no error, because a release that only adds
+// commands need not know the version.
+func warnIfUnversioned[M StateMachine](cfg Config) {
+	isInterface := reflect.TypeFor[M]().Kind() == reflect.Interface
+	if cfg.DataVersions.Lowest < cfg.DataVersions.Highest && !isInterface && !implements[M, VersionedMachine]() {
+		cmp.Or(cfg.Logger, slog.Default()).Warn("the program supports several data versions, but its state machine has no method SetDataVersion(uint32)")
+	}
 }
 
 // requireDataVersion moves the id of a write to a field that datanodes without versions don't know.

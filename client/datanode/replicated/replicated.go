@@ -85,6 +85,7 @@ type Config struct {
 //
 // The abilities of the node follow from M. For its optional methods, M must not be an interface.
 func Run[M StateMachine](ctx context.Context, cfg Config, newMachine func(datanode.ReplicaInfo) M) error {
+	warnIfUnversioned[M](cfg)
 	return runDatanode(ctx, cfg, memoryProgram(cmp.Or(cfg.SnapshotBytes, 4<<20), newMachine))
 }
 

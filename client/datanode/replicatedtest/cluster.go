@@ -74,7 +74,7 @@ func NewEmptyCluster(t testing.TB) *Cluster {
 	c.must("create the client", err)
 	t.Cleanup(func() {
 		_ = c.Client.Close() // it has nothing to save
-		c.Kill(c.runningNodes()...)
+		c.end("kill", c.runningNodes(), (*process).kill)
 	})
 	return c
 }
@@ -133,6 +133,7 @@ func (c *Cluster) do(action string, f func(context.Context) error) {
 func (c *Cluster) await(action string, check func(context.Context) error) {
 	c.t.Helper()
 	c.do(action, func(ctx context.Context) error {
+		c.t.Helper()
 		for {
 			if err := c.checkRunning(); err != nil {
 				return err

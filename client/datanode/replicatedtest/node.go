@@ -43,6 +43,7 @@ type process struct {
 // A datanode that was stopped or killed has its files again.
 func (c *Cluster) Start(program Program, ids ...metasrv.NodeID) {
 	c.t.Helper()
+	c.checkNamed("start", ids)
 	began := time.Now()
 	for _, id := range ids {
 		c.must(fmt.Sprint("start datanode ", id), c.start(program, id))
@@ -133,6 +134,7 @@ func (c *Cluster) checkReported(ctx context.Context, id metasrv.NodeID, since ti
 // their states.
 func (c *Cluster) Stop(ids ...metasrv.NodeID) {
 	c.t.Helper()
+	c.checkNamed("stop", ids)
 	c.end("stop", ids, func(p *process) { p.stop() })
 }
 
@@ -141,7 +143,18 @@ func (c *Cluster) Stop(ids ...metasrv.NodeID) {
 // calls the Close methods of the program. No written file loses data, even if it was not synced.
 func (c *Cluster) Kill(ids ...metasrv.NodeID) {
 	c.t.Helper()
-	c.end("kill", ids, func(p *process) { p.network.cut() })
+	c.checkNamed("kill", ids)
+	c.end("kill", ids, (*process).kill)
+}
+
+func (p *process) kill() { p.network.cut() }
+
+// checkNamed ends the test if a call names no datanode. It would otherwise pass without its step.
+func (c *Cluster) checkNamed(verb string, ids []metasrv.NodeID) {
+	c.t.Helper()
+	if len(ids) == 0 {
+		c.must(verb+" datanodes", errors.New("the call names none: add their ids, such as 1, 2, 3"))
+	}
 }
 
 // end calls signal for the process of each datanode, and waits until all have ended.
@@ -178,6 +191,7 @@ func (c *Cluster) end(verb string, ids []metasrv.NodeID, signal func(*process)) 
 // another program, that is a rolling upgrade or a rollback.
 func (c *Cluster) Restart(program Program, ids ...metasrv.NodeID) {
 	c.t.Helper()
+	c.checkNamed("restart", ids)
 	for _, id := range ids {
 		c.Stop(id)
 		c.Start(program, id)

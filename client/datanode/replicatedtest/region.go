@@ -63,6 +63,7 @@ func (c *Cluster) checkInSync(region *metasrvpb.RegionInfo) error {
 func (c *Cluster) Leader(table, key string) (leader metasrv.NodeID) {
 	c.t.Helper()
 	c.await("find the region leader", func(context.Context) error {
+		c.t.Helper()
 		region := c.regionOf(table, key)
 		leader = region.Leader.NodeID
 		if n := c.nodes[leader]; n == nil || n.process == nil {
