@@ -5,8 +5,10 @@ package dataversioncmd
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -34,7 +36,16 @@ itself when all datanodes of the cohort support a higher one. HIGHEST is the hig
 				if err != nil {
 					return err
 				}
-				return env.PrintResponse(resp, func(w *output.Printer) { printCohorts(w, resp) })
+				list, err := c.ListNodes(ctx, &metasrvpb.ListNodesRequest{Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE})
+				if err != nil {
+					return err
+				}
+				return env.PrintResponse(resp, func(w *output.Printer) {
+					printCohorts(w, resp)
+					for _, cohort := range resp.Cohorts {
+						printLackingNodes(w, cohort, list.Nodes)
+					}
+				})
 			})
 		},
 	}
@@ -60,6 +71,21 @@ func printCohorts(w *output.Printer, resp *metasrvpb.GetDataVersionsResponse) {
 			g.Row(output.Number(n.NodeId), cmp.Or(n.Build, output.EmptyCell), n.Reason)
 		}
 		g.Flush()
+	}
+}
+
+// printLackingNodes lists the live datanodes of c that don't support its current version.
+func printLackingNodes(w *output.Printer, c *metasrvpb.Cohort, datanodes []*metasrvpb.Node) {
+	var ids []string
+	for _, n := range datanodes {
+		info := n.GetInfo()
+		isMember := info.GetSharedStoreId() == c.SharedStoreId && info.GetLabels()["program"] == c.Program
+		if isMember && n.State == metasrvpb.NodeState_NODE_STATE_LIVE && !info.GetDataVersions().Contains(c.DataVersion) {
+			ids = append(ids, output.Number(n.GetPeer().GetId()))
+		}
+	}
+	if len(ids) > 0 {
+		w.Printf("\nAmong %s, these live nodes need a build that supports version %d: %s\n", describe(c), c.DataVersion, strings.Join(ids, ", "))
 	}
 }
 
@@ -101,6 +127,10 @@ datanode, because a data version never falls. The hold lasts until "metactl data
 			}
 		}
 		return flags.withCohort(env, func(ctx context.Context, c *client.Client, cohort *metasrvpb.Cohort) error {
+			if version != 0 && uint32(version) < cohort.DataVersion {
+				return fmt.Errorf("can't hold at version %d: %s use version %d already, and a data version never falls",
+					version, describe(cohort), cohort.DataVersion)
+			}
 			resp, err := c.Cluster().HoldDataVersion(ctx, &metasrvpb.HoldDataVersionRequest{
 				SharedStoreId: cohort.SharedStoreId, Program: cohort.Program, DataVersion: uint32(version),
 			})
@@ -111,6 +141,8 @@ datanode, because a data version never falls. The hold lasts until "metactl data
 				w.Printf("the data version of %s is held at %d\n", describe(cohort), resp.HeldAt)
 				if cohort.Datanodes == 0 {
 					w.Printf("No such datanode is registered yet.\n")
+				} else if highest := cohort.HighestSupported; highest != 0 && resp.HeldAt > highest {
+					w.Printf("This holds nothing yet, because no datanode supports a version above %d.\n", highest)
 				}
 			})
 		})
@@ -125,6 +157,7 @@ func releaseCommand(env *ctl.Env) *cobra.Command {
 		Example: "  metactl data-version release\n  metactl data-version release --program queue",
 	}
 	flags := addCohortFlags(cmd)
+	flags.acceptsHeld = true
 	cmd.RunE = func(*cobra.Command, []string) error {
 		return flags.withCohort(env, func(ctx context.Context, c *client.Client, cohort *metasrvpb.Cohort) error {
 			resp, err := c.Cluster().ReleaseDataVersion(ctx, &metasrvpb.ReleaseDataVersionRequest{SharedStoreId: cohort.SharedStoreId, Program: cohort.Program})
@@ -146,35 +179,79 @@ func releaseCommand(env *ctl.Env) *cobra.Command {
 // cohortFlags are the flags with which a command chooses a cohort.
 type cohortFlags struct {
 	cmd     *cobra.Command
-	store   uint64
+	store   string
 	program string
+	force   bool
+	// acceptsHeld is true if a cohort with a hold needs neither datanodes nor --force.
+	acceptsHeld bool
 }
 
 func addCohortFlags(cmd *cobra.Command) *cohortFlags {
 	f := &cohortFlags{cmd: cmd}
-	cmd.Flags().Uint64Var(&f.store, "store", 0, "`ID` of the cohort's shared store, or 0 for local disks. Needed if there are several")
+	cmd.Flags().StringVar(&f.store, "store", "", "`ID` of the cohort's shared store, or 'local' for local disks. Needed if there are several")
 	cmd.Flags().StringVar(&f.program, "program", "", "`NAME` in the label \"program\" of the cohort, or '' for none. Needed if there are several")
+	cmd.Flags().BoolVar(&f.force, "force", false, "accept a cohort without datanodes, although another cohort has some")
 	return f
 }
 
-// withCohort calls use with the one cohort that matches the given flags. If none matches, the flags
-// name a cohort without datanodes.
+// withCohort calls use with the cohort that the flags choose.
 func (f *cohortFlags) withCohort(env *ctl.Env, use func(context.Context, *client.Client, *metasrvpb.Cohort) error) error {
+	store, err := parseStore(f.store)
+	if err != nil {
+		return err
+	}
 	return env.WithClientTimeout(f.cmd.Context(), func(ctx context.Context, c *client.Client) error {
 		resp, err := c.Cluster().GetDataVersions(ctx, &metasrvpb.GetDataVersionsRequest{})
 		if err != nil {
 			return err
 		}
-		isGiven := f.cmd.Flags().Changed
-		matching := slices.DeleteFunc(resp.Cohorts, func(c *metasrvpb.Cohort) bool {
-			return isGiven("store") && c.SharedStoreId != f.store || isGiven("program") && c.Program != f.program
-		})
-		switch len(matching) {
-		case 0:
-			return use(ctx, c, &metasrvpb.Cohort{SharedStoreId: f.store, Program: f.program})
-		case 1:
-			return use(ctx, c, matching[0])
+		cohort, err := f.choose(resp.Cohorts, store)
+		if err != nil {
+			return err
 		}
-		return usage.Errorf("%d cohorts match: choose one with --program and --store; see: metactl data-version show", len(matching))
+		return use(ctx, c, cohort)
 	})
+}
+
+// parseStore returns the id in the value of --store, or 0 for local disks.
+func parseStore(text string) (uint64, error) {
+	if text == "" || text == "local" {
+		return 0, nil
+	}
+	id, err := strconv.ParseUint(text, 10, 64)
+	if err != nil {
+		return 0, usage.Errorf("--store is the id of a shared store or \"local\", not %q", text)
+	}
+	return id, nil
+}
+
+// choose returns the one cohort that matches the flags, and prefers cohorts with datanodes. If none
+// matches, the flags name a new cohort. That is probably a typo while another cohort has datanodes.
+func (f *cohortFlags) choose(all []*metasrvpb.Cohort, store uint64) (*metasrvpb.Cohort, error) {
+	isGiven := f.cmd.Flags().Changed
+	matching := slices.DeleteFunc(slices.Clone(all), func(c *metasrvpb.Cohort) bool {
+		return isGiven("store") && c.SharedStoreId != store || isGiven("program") && c.Program != f.program
+	})
+	if populated := withDatanodes(matching); len(populated) > 0 {
+		matching = populated
+	}
+	if len(matching) > 1 {
+		return nil, usage.Errorf("%d cohorts match: choose one with --program and --store; see: metactl data-version show", len(matching))
+	}
+	chosen := &metasrvpb.Cohort{SharedStoreId: store, Program: f.program}
+	if len(matching) == 1 {
+		chosen = matching[0]
+	}
+	var others []string
+	for _, c := range withDatanodes(all) {
+		others = append(others, fmt.Sprintf("--store %s --program %q", numberOr(c.SharedStoreId, "local"), c.Program))
+	}
+	if chosen.Datanodes > 0 || len(others) == 0 || f.force || f.acceptsHeld && chosen.HeldAt != 0 {
+		return chosen, nil
+	}
+	return nil, fmt.Errorf("none of %s is registered. Choose a cohort that has datanodes (%s), or add --force", describe(chosen), strings.Join(others, ", or "))
+}
+
+func withDatanodes(cohorts []*metasrvpb.Cohort) []*metasrvpb.Cohort {
+	return slices.DeleteFunc(slices.Clone(cohorts), func(c *metasrvpb.Cohort) bool { return c.Datanodes == 0 })
 }
