@@ -28,3 +28,12 @@ func NodeLacksDataVersion(node metasrv.NodeID, supported *metasrvpb.DataVersionR
 		advise(advice).
 		drain("Or take the datanode out", node)
 }
+
+// StoreLacksDataVersion describes a shared store with regions, whose running datanodes don't
+// support its data version. node is one of them.
+func StoreLacksDataVersion(store metasrv.StoreID, node metasrv.NodeID, version uint32) Problem {
+	return degraded("store_lacks_data_version", "no running datanode of shared store %d supports data version %d, which its regions need", store, version).
+		suchAs(nodeSubject(node)).
+		advise(fmt.Sprintf("No rows are lost. A datanode of the store, such as node %d, needs a program that supports data version %d", node, version)).
+		awaitRegions()
+}

@@ -46,6 +46,9 @@ func (p Problems) Of(r router.Record, region *storagepb.RegionRecord) string {
 	if found, ok := p.cluster.blockedRegion(region); ok && !router.AwaitsRestore(region) {
 		return p.cluster.blockedProblem(region, found)
 	}
+	if version := p.cluster.MissingDataVersion(metasrv.StoreID(r.Route.GetSharedStoreId())); version != 0 && problem != "" {
+		problem += fmt.Sprintf("; a datanode of the store needs a program that supports data version %d", version)
+	}
 	if reported := p.cluster.reportedProblems(region); len(reported) > 0 {
 		problem = strings.TrimSuffix(strings.Join(reported, "; ")+"; "+problem, "; ")
 	}

@@ -41,6 +41,20 @@ func (c *Cluster) StoreNodes(store metasrv.StoreID) []heartbeat.NodeStatus {
 	return c.storeNodes[store]
 }
 
+// MissingDataVersion returns the data version of store if no datanode can take its regions, and a
+// live datanode of the store lacks that version. Otherwise it returns 0.
+func (c *Cluster) MissingDataVersion(store metasrv.StoreID) uint32 {
+	if store == 0 || c.Tracker == nil || len(c.StoreNodes(store)) > 0 {
+		return 0
+	}
+	for _, s := range c.statuses {
+		if s.LacksDataVersion && s.Record.GetInfo().GetSharedStoreId() == uint64(store) && s.State == metasrvpb.NodeState_NODE_STATE_LIVE {
+			return s.CohortVersion
+		}
+	}
+	return 0
+}
+
 // PossibleOwners returns the datanodes that could get a region of a shared table now. owner has the
 // region, and may get it again even while it is drained. Tracker must be set.
 func (c *Cluster) PossibleOwners(route *storagepb.RouteRecord, owner metasrv.NodeID) (nodes []metasrv.NodeID) {
@@ -67,11 +81,15 @@ func (c *Cluster) IsOpening(owner *storagepb.ReplicaRecord) bool {
 // addShared is Add for a shared table. Its regions are never lost or short of replicas.
 func (u *RegionHealthCounter) addShared(route *storagepb.RouteRecord) {
 	owners := len(u.cluster.PossibleOwners(route, 0))
+	lacksVersion := u.cluster.MissingDataVersion(metasrv.StoreID(route.GetSharedStoreId())) != 0
 	for _, region := range route.GetRegions() {
 		if u.addBlocked(region) {
 			continue
 		}
 		if step, fails := u.sharedRemedy(route, region, owners > 0); fails {
+			if lacksVersion && step.kind == metasrvpb.RegionStep_REGION_STEP_START_STORE_NODE {
+				step = remedyStep{} // the cause in the status names the data version
+			}
 			u.Regions, u.Fewest = u.Regions+1, 0
 			u.ForWaiting.add(region, step)
 		}

@@ -188,6 +188,27 @@ func TestDataVersionBindsSharedRegions(t *testing.T) {
 	})
 }
 
+func TestStatusNamesTheDataVersionThatAStoreLacks(t *testing.T) {
+	runScenario(t, 0, noRepairs, func(t *testing.T, c *scenario) {
+		n := c.joinShared(1)[0]
+		c.sharedTable("t", 4)
+		current := program{versions: kit.DataVersions{Lowest: 1, Highest: 2}}
+		c.restartSharedWith(n, current)
+		c.wantDataVersion(2)
+		c.restartSharedWith(n, program{})
+		c.eventually("the status names the version", func() bool {
+			return contains(fmt.Sprint(c.healthStatus().Causes), "needs a program that supports data version 2")
+		})
+		c.awaitStatus("4 regions can't be written")
+		if problems := fmt.Sprint(c.healthStatus().Problems); contains(problems, "Start any datanode") {
+			t.Errorf("the problems are %s", problems)
+		}
+		c.awaitProblem("needs a program that supports data version 2")
+		c.restartSharedWith(n, current)
+		c.awaitCleanStatus()
+	})
+}
+
 func TestDataVersionAfterARestore(t *testing.T) {
 	runScenario(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
 		must(c.api().HoldDataVersion(c.ctx, &metasrvpb.HoldDataVersionRequest{}))(c)

@@ -2,6 +2,7 @@ package monitor
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv/catalog"
@@ -41,7 +42,8 @@ func (m *Monitor) ClusterStats(ctx context.Context, req *metasrvpb.StatsRequest)
 		if err != nil {
 			return nil, err
 		}
-		resp.Causes = health.ToProtos(append(datanodeCauses(t.Term, cluster, statuses, replicas), frontendCauses(statuses)...))
+		causes := slices.Concat(datanodeCauses(t.Term, cluster, statuses, replicas), storeVersionCauses(cluster, statuses, replicas), frontendCauses(statuses))
+		resp.Causes = health.ToProtos(causes)
 		addRepairs(t, statuses, resp)
 	}
 	if m.member.RequireLeader() == nil {
