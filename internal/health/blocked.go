@@ -9,8 +9,11 @@ import (
 // ReplicasBlocked describes blocked replicas of regions that have another in-sync replica.
 func ReplicasBlocked(all []nodehealth.Blocked) Problem {
 	first := all[0]
-	advice := "Finish or roll back the upgrade of the program. The replica gets a snapshot from its leader by itself"
+	advice := "Finish or roll back the upgrade of the program. The replica gets a snapshot from its leader by itself, " +
+		"with growing pauses of up to an hour while clients keep sending such writes. " + nodehealth.LastNodeAdvice
 	switch {
+	case first.IsTooOld():
+		advice = fmt.Sprintf("Run %s on node %d", first.Need(), first.Node)
 	case first.NeededVersion != 0:
 		advice = fmt.Sprintf("Finish or roll back the upgrade of the program, so that node %d runs %s", first.Node, first.Need())
 	case first.NeededBuild == "":

@@ -3,6 +3,7 @@ package nodehealth
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/metasrv/metasrv"
@@ -11,6 +12,11 @@ import (
 
 // maxBlocked limits the blocked replicas of a node. Only the first MaxEntries causes are kept.
 const maxBlocked = 100_000
+
+// LastNodeAdvice tells an operator how to finish an upgrade in which all upgraded replicas are
+// blocked. It has no final period.
+const LastNodeAdvice = "If only one node still runs the old build, stop it with SIGTERM even if ok-to-stop says no, and start the new build. " +
+	"No rows are lost, and its regions wait until it is back"
 
 // Program describes the program of a datanode's process.
 type Program struct {
@@ -73,6 +79,10 @@ func (b Blocked) IsLocal() bool {
 	return b.NeededVersion == 0 && b.NeededBuild != "" && b.NeededBuild == b.Build
 }
 
+// IsTooOld reports whether the data version has risen beyond the program, which rules out a
+// rollback.
+func (b Blocked) IsTooOld() bool { return b.NeededVersion > b.HighestVersion }
+
 // Need names the program that can apply the log, such as "build 1.2".
 func (b Blocked) Need() string {
 	switch {
@@ -85,10 +95,13 @@ func (b Blocked) Need() string {
 }
 
 // Reason returns a clause that says why the replica is blocked.
-func (b Blocked) Reason() string {
-	text := fmt.Sprintf("builds disagree: node %d runs build %s, but the region needs %s", b.Node, cmp.Or(b.Build, "(unknown)"), b.Need())
+func (b Blocked) Reason() string { return b.reasonOf(fmt.Sprintf("node %d", b.Node)) }
+
+// reasonOf is Reason with another subject, such as "each node".
+func (b Blocked) reasonOf(node string) string {
+	text := fmt.Sprintf("builds disagree: %s runs build %s, but the region needs %s", node, cmp.Or(b.Build, "(unknown)"), b.Need())
 	if b.IsLocal() {
-		text = fmt.Sprintf("node %d can't apply a write that its own build %s has logged, so its settings differ or it has a local fault", b.Node, b.Build)
+		text = fmt.Sprintf("%s can't apply a write that its own build %s has logged, so its settings differ or it has a local fault", node, b.Build)
 	}
 	if b.Cause != "" {
 		text += " (" + b.Cause + ")"
@@ -98,7 +111,29 @@ func (b Blocked) Reason() string {
 
 // String returns a clause that names the replica and the reason.
 func (b Blocked) String() string {
-	return fmt.Sprintf("replica %d is blocked, because %s", b.Replica, b.Reason())
+	return fmt.Sprintf("the replica on node %d is blocked, because %s", b.Node, b.Reason())
+}
+
+// DescribeBlocked returns one clause for each reason among the blocked replicas of a region.
+func DescribeBlocked(all []Blocked) (clauses []string) {
+	for i, b := range all {
+		hasSameReason := func(other Blocked) bool { return other.reasonOf("") == b.reasonOf("") }
+		if slices.ContainsFunc(all[:i], hasSameReason) {
+			continue
+		}
+		var nodes []string
+		for _, other := range all[i:] {
+			if hasSameReason(other) {
+				nodes = append(nodes, other.Node.String())
+			}
+		}
+		clause := b.String()
+		if len(nodes) > 1 {
+			clause = fmt.Sprintf("the replicas on nodes %s are blocked, because %s", strings.Join(nodes, ", "), b.reasonOf("each node"))
+		}
+		clauses = append(clauses, clause)
+	}
+	return clauses
 }
 
 // BlockedRegion is a region that serves no request until a node runs another program.
@@ -113,19 +148,20 @@ type BlockedRegion struct {
 
 // Remedy tells an operator what makes the region serve again. It has no final period.
 func (r BlockedRegion) Remedy() string {
+	const stop = "Stop that node with SIGTERM, which saves the state. The region waits until the node is back, so expect a no from ok-to-stop"
 	if r.IsLocal() {
-		return fmt.Sprintf("Restart node %d with its earlier flags and environment. Once the region serves, stop it in order, which saves the state", r.Node)
+		return fmt.Sprintf("Restart node %d with its earlier flags and environment, and wait until the region serves. %s", r.Node, stop)
 	}
 	where := fmt.Sprintf("a datanode of shared store %d", r.SharedStore)
 	if r.SharedStore == 0 {
 		where = "node " + strings.ReplaceAll(strings.Trim(fmt.Sprint(r.Nodes), "[]"), " ", " or ")
 	}
 	text := fmt.Sprintf("Run %s on %s", r.Need(), where)
-	if r.NeededVersion > r.HighestVersion { // the program is too old, so no upgrade is left to repeat
+	if r.IsTooOld() { // no upgrade is left to repeat
 		return text
 	}
 	if r.NeededVersion == 0 && r.NeededBuild == "" {
 		text += " (if it is built on the kit of 0.4.0, which saves nothing at a stop, build it again on the current kit)"
 	}
-	return text + ", and wait until the region serves or needs another build. Stop that node in order, which saves the state. Then upgrade again"
+	return text + ", and wait until the region serves or needs another build. " + stop + ". Then upgrade again"
 }

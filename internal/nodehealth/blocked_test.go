@@ -53,3 +53,17 @@ func TestFittingProcesses(t *testing.T) {
 		}
 	}
 }
+
+func TestBlockedReplicasWithOneReasonShareAClause(t *testing.T) {
+	on := func(node metasrv.NodeID, build string) Blocked {
+		return Blocked{Party: Party{Node: node}, Program: Program{Build: build}, NeededBuild: "v1"}
+	}
+	got := DescribeBlocked([]Blocked{on(1, "v2"), on(2, "v3"), on(3, "v2")})
+	want := []string{
+		"the replicas on nodes 1, 3 are blocked, because builds disagree: each node runs build v2, but the region needs build v1",
+		"the replica on node 2 is blocked, because builds disagree: node 2 runs build v3, but the region needs build v1",
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -177,7 +177,7 @@ func (k *nodeCheck) costFor(route *storagepb.RouteRecord, region *storagepb.Regi
 	case left == 0:
 		return "would have no working in-sync replica"
 	case left <= blocked:
-		return "would have only blocked in-sync replicas, which can't lead"
+		return "would have only blocked in-sync replicas, which can't lead. " + nodehealth.LastNodeAdvice
 	case left < route.MinInSyncReplicas:
 		return "would be below the minimum of in-sync replicas"
 	}

@@ -3,6 +3,7 @@ package observed
 import (
 	"fmt"
 	"maps"
+	"strings"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -42,7 +43,10 @@ func (c *Cluster) MaySucceed(region *storagepb.RegionRecord, r *storagepb.Replic
 // the leader's node sends heartbeats. It omits blocked regions. Tracker must be set.
 func (c *Cluster) FailingRegions() map[metasrv.RegionID]nodehealth.FailingRegion {
 	failing := c.Tracker.Suspects().FailingRegions()
-	maps.DeleteFunc(failing, func(id metasrv.RegionID, _ nodehealth.FailingRegion) bool {
+	maps.DeleteFunc(failing, func(id metasrv.RegionID, f nodehealth.FailingRegion) bool {
+		if strings.Contains(f.Error, fmt.Sprintf("the replica of region %s is blocked", id)) { // the report may outlast the blockage
+			return true
+		}
 		region, _ := c.Region(id) // the list of regions reports the error
 		_, blocked := c.blockedRegion(region)
 		return blocked || c.HasBlockedLeader(region) || LeaderNode(region) == 0 || c.Tracker.HasFailed(LeaderNode(region), c.Now)
@@ -52,6 +56,7 @@ func (c *Cluster) FailingRegions() map[metasrv.RegionID]nodehealth.FailingRegion
 
 // reportedProblems describes what datanodes and frontends report about a region.
 func (c *Cluster) reportedProblems(region *storagepb.RegionRecord) (found []string) {
+	var blocked []nodehealth.Blocked
 	for _, r := range region.GetReplicas() {
 		if f := c.Fault(region, r); f.Cause != 0 {
 			found = append(found, f.String())
@@ -59,10 +64,11 @@ func (c *Cluster) reportedProblems(region *storagepb.RegionRecord) (found []stri
 		if damage := c.Damage(r); damage != "" {
 			found = append(found, damage)
 		}
-		if why := c.WhyBlocked(r); why != "" {
-			found = append(found, why)
+		if b, ok := c.blockOf(r); ok {
+			blocked = append(blocked, b)
 		}
 	}
+	found = append(found, nodehealth.DescribeBlocked(blocked)...)
 	if hashes, ok := c.differences[metasrv.RegionID(region.GetRegionId())]; ok {
 		for _, node := range differenceOf(region, hashes).Nodes {
 			found = append(found, fmt.Sprintf("the state of its replica on node %d differs at log entry %d", node, hashes[0].Seq))

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -84,7 +85,7 @@ func TestBlockedLeaderHandsOverToAnUnblockedReplica(t *testing.T) {
 		c.block(region, followers[0], leader)
 		c.within(lease+time.Second, "the unblocked replica leads", func() bool { return followers[1].hasLease(region) })
 		c.wantLayout(region, followers[1], leader, followers[0])
-		c.awaitStatus("builds disagree", "Finish or roll back the upgrade", "gets a snapshot")
+		c.awaitStatus("builds disagree", "Finish or roll back the upgrade", "gets a snapshot", "up to an hour", "stop it with SIGTERM")
 		if s := c.healthStatus(); len(s.Problems) > 0 || *s.DatanodeFailures != 0 {
 			t.Errorf("the status is %s, with the problems %q", s, s.Problems)
 		}
@@ -100,7 +101,7 @@ func TestRegionWaitsWhileAllReplicasAreBlocked(t *testing.T) {
 		leader, followers, _ := c.roles(region)
 		c.wantUnchanged(region, 2*repairing.repairAfter, func() { c.block(region, followers[0], followers[1], leader) })
 		c.wantBlockedOutage("builds disagree", "runs build (unknown), but the region needs build v1 (value too long)",
-			"Run build v1 on node ", "Stop that node in order")
+			"Run build v1 on node ", "Stop that node with SIGTERM", "waits until the node is back")
 		c.wantVerdict(reserveStop("upgrade", followers[0].id), "")
 		if r := c.recoverRegion(region, true); !contains(r.Refusal, "needs build v1") {
 			t.Errorf("the recovery is not refused: %v", r)
@@ -167,7 +168,7 @@ func TestLastUnblockedReplicaKeepsTheRegion(t *testing.T) {
 				t.Errorf("the refusal lacks the cause: %s", refusal)
 			}
 		}
-		if verdict := c.checkStop(leader.id); !contains(fmt.Sprint(verdict.Reasons), "only blocked in-sync replicas") {
+		if verdict := c.checkStop(leader.id); !contains(fmt.Sprint(verdict.Reasons), "only blocked in-sync replicas", "stop it with SIGTERM") {
 			t.Errorf("the verdict on the leader's stop is %v", verdict)
 		}
 		c.wantVerification(region, func() {}, "RESULT_INCOMPLETE", cause)
@@ -183,9 +184,9 @@ func TestAdviceForBlockedReplicas(t *testing.T) {
 		region := c.table("t", 1, 2)[0]
 		leader, followers, _ := c.roles(region)
 		c.blockWith(region, &metasrvpb.BlockedReplica{NeededBuild: "v2"}, followers[0])
-		c.awaitStatus("its own build v2", "settings", "disk")
+		c.awaitStatus("its own build v2", "settings", "local fault")
 		c.blockWith(region, &metasrvpb.BlockedReplica{NeededDataVersion: 2}, followers[0])
-		c.awaitStatus("runs build v2", "runs a build that supports data version 2")
+		c.awaitStatus("runs build v2", "Run a build that supports data version 2 on node")
 		c.blockWith(region, &metasrvpb.BlockedReplica{}, followers[0], leader)
 		c.awaitStatus("Run the release that ran before on node 1 or 2")
 	})
@@ -234,5 +235,22 @@ func TestDrainPassesOverBlockedReplicas(t *testing.T) {
 		c.block(region, followers[0])
 		c.run(drain(leader.id))
 		c.wantLayout(region, free[0], followers[0])
+	})
+}
+
+func TestRequestsToBlockedReplicasDontBlameTheNetwork(t *testing.T) {
+	runScenario(t, 2, defaults, func(t *testing.T, c *scenario) {
+		regions := c.table("t", 2, 2)
+		report := &metasrvpb.ReportFailuresRequest{Frontend: "f", FailingRegions: []*metasrvpb.FailingRegion{
+			{RegionId: regions[0], DurationMs: 60_000, Error: fmt.Sprintf("the replica of region %s is blocked: refused", metasrv.RegionID(regions[0]))},
+			{RegionId: regions[1], DurationMs: 60_000, Error: "timeout"},
+		}}
+		for _, conn := range c.conns {
+			_, _ = metasrvpb.NewRouterClient(conn).ReportFailures(c.ctx, report) // only the metasrv leader accepts it
+		}
+		c.awaitStatus("timeout")
+		if problems := fmt.Sprint(c.healthStatus().Problems); contains(problems, "is blocked") {
+			t.Errorf("the problems are %s", problems)
+		}
 	})
 }
