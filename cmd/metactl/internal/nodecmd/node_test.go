@@ -92,3 +92,10 @@ func TestReservedThroughputIsShown(t *testing.T) {
 		t.Errorf("%q is shown, want %q", got, want)
 	}
 }
+
+func TestBuildIsOmittedIfItRepeatsTheVersion(t *testing.T) {
+	rows := nodeRows(&metasrvpb.Node{Info: &metasrvpb.NodeInfo{Version: "2.0", Build: "2.0"}})
+	if slices.Contains(rows, [2]string{"Build", "2.0"}) {
+		t.Errorf("node get shows %q", rows)
+	}
+}

@@ -35,7 +35,7 @@ func nodeRows(n *metasrvpb.Node) [][2]string {
 		{"Memory used", formatBytesWithCapacity(stat.GetMemoryUsedBytes(), capacity.GetMemoryBytes())},
 		{"Disk used", formatBytesWithCapacity(stat.GetDiskUsedBytes(), capacity.GetDiskBytes())},
 	}
-	if build := info.GetBuild(); build != "" {
+	if build := info.GetBuild(); build != "" && build != info.GetVersion() {
 		rows = append(rows, [2]string{"Build", build})
 	}
 	if versions := info.GetDataVersions(); versions != nil {
