@@ -76,7 +76,7 @@ var sharedFaults = map[string]fault{
 		Durability, "lost-put", "shared/s3/s3.go", "case status == http.StatusPreconditionFailed:", "case status == 0:\nreturn nil\ncase status == http.StatusPreconditionFailed:",
 	},
 	"creates missing regions": {
-		Store, "lost-region", "replicated/shared_engine.go", "if r.log, err = objectlog.Open(", "_ = e.Create(ctx, info)\nif r.log, err = objectlog.Open(",
+		Store, "lost-region", "replicated/shared_engine.go", "r.log, err = objectlog.Open(", "_ = e.Create(ctx, info)\nr.log, err = objectlog.Open(",
 	},
 	"one id for all stores": {Store, "other-store", "shared/join.go", "1+mathrand.Int64N(", "1+0*mathrand.Int64N("},
 	"trusts its store":      {Store, "bad-store", "shared/join.go", "range raceCount {", "range 0 {"},

@@ -105,8 +105,8 @@ func TestBlockedSharedRegionWaitsForAFittingBuild(t *testing.T) {
 			time.Sleep(5 * time.Second)
 			c.wantBlockedOutage("runs build v2", "Run the release that ran before on a datanode of shared store")
 		}
-		if g.routedEpoch() != before {
-			t.Errorf("the region was reassigned %d times", g.routedEpoch()-before)
+		if g.routedEpoch() > before+1 {
+			t.Errorf("the region is opened again every 30 s, but was reassigned %d times in 50 s", g.routedEpoch()-before)
 		}
 		owner := g.node()
 		owner.kill()

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -118,7 +119,8 @@ func TestOnlyThisPackageLinksAnS3Library(t *testing.T) {
 			linking = append(linking, name)
 		}
 	}
-	if len(linking) != 1 || linking[0] != client+"/datanode/shared/s3" {
+	// The test cluster links the server, which stores backups on S3.
+	if !slices.Equal(linking, []string{client + "/datanode/replicatedtest", client + "/datanode/shared/s3"}) {
 		t.Errorf("an S3 library is linked by %v", linking)
 	}
 }
