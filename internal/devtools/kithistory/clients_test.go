@@ -99,7 +99,7 @@ func (f *frontend) write(ctx context.Context, key string, op operation) error {
 		request = "\xff" + op.old + "\xff" + op.value
 	}
 	var dataVersion uint32
-	if disputed.IsDisputed(op.value) && f.id%4 == 1 {
+	if f.disputes && disputed.IsDisputed(op.value) && f.id%4 == 1 {
 		dataVersion = 2 // ErrDataVersion must leave no effect, either
 	}
 	began := f.history.tick()
