@@ -43,7 +43,7 @@ func TestStricterReleaseAfterACrashWaitsForTheOldOne(t *testing.T) {
 				c.wantStatus("lenient", "refuses write 3")
 				time.Sleep(time.Minute)
 
-				c.switchTo(lenient, inOrder, c.nodes[1])
+				c.switchTo(lenient, c.kill, c.nodes[1])
 				c.wantCount("4")
 				c.switchTo(next, inOrder, c.nodes[1])
 				c.wantEverywhere(2)

@@ -4,7 +4,7 @@ package main
 var outcomeChecks = []safetyCheck{
 	outcomeCheck("a refused write is skipped", "progress.go", "TestRefusedWriteStaysWithoutEffect",
 		", Refusal: f.recordedRefusal(seq)}", "}"),
-	outcomeCheck("the refusal of an applied write blocks a replica", "checker.go", "TestCanaryNeitherStopsItsRegionNorCopiesItAgainAndAgain",
+	outcomeCheck("the refusal of an applied write blocks a replica", "checker.go", "TestStricterReleaseAfterACrashWaitsForTheOldOne",
 		"case f.build == nil, seq <= f.acceptThrough,", "case true, seq <= f.acceptThrough,"),
 	outcomeCheck("a build refuses no unrecorded write of another build", "checker.go", "TestPowerFailureLosesNoAcknowledgedWrite",
 		"case f.build.agreesOn(e), f.isUnchecked(e) &&", "case true, f.isUnchecked(e) &&"),
