@@ -79,7 +79,8 @@ func (r *replica) query(end datanode.Position, request *datanodepb.ReadRequest) 
 		return nil, err
 	}
 	err = r.guard("Query", func() (err error) {
-		value, err = r.backend.query(Read{Key: string(request.GetKey()), Query: request.GetQuery(), Schema: r.progress.schema, DataVersion: r.versionOf(r.current.Load())})
+		read := Read{Key: string(request.GetKey()), Query: request.GetQuery(), Schema: r.progress.schema, DataVersion: r.versionOf(r.current.Load())}
+		value, err = r.backend.query(read)
 		return r.refusalOf(err)
 	})
 	r.info.Units.Read(max(1, len(value)))
