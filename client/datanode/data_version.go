@@ -50,7 +50,7 @@ func (v DataVersions) validate() error {
 type BlockedError struct {
 	// NeededDataVersion is a version that the program lacks, or 0.
 	NeededDataVersion uint32
-	// NeededBuild is the build that has logged the write, if it is known.
+	// NeededBuild is the build that has applied the write, or may have, if it is known.
 	NeededBuild string
 	Cause       string
 }

@@ -101,7 +101,7 @@ func (b Blocked) Reason() string { return b.reasonOf(fmt.Sprintf("node %d", b.No
 func (b Blocked) reasonOf(node string) string {
 	text := fmt.Sprintf("builds disagree: %s runs build %s, but the region needs %s", node, cmp.Or(b.Build, "(unknown)"), b.Need())
 	if b.IsLocal() {
-		text = fmt.Sprintf("%s can't apply a write that its own build %s has logged, so its settings differ or it has a local fault", node, b.Build)
+		text = fmt.Sprintf("%s can't apply a write that its own build %s has applied, so its settings differ or it has a local fault", node, b.Build)
 	}
 	if b.Cause != "" {
 		text += " (" + b.Cause + ")"

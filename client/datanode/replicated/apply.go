@@ -115,7 +115,7 @@ func (r *replica) applyBatch() ([]*datanodepb.Entry, error) {
 	last = after + uint64(len(entries))
 	f := r.newChecker(after, last)
 	f.leads = last <= r.ledThrough.Load()
-	f.inGap = !f.leads && r.inGap.Load()
+	f.leaderLacksOutcomes = !f.leads && r.leaderLacksOutcomes.Load()
 	f.replayThrough = r.replayThrough
 	f.acceptThrough = r.acceptThrough
 	r.mu.Lock()

@@ -1,6 +1,7 @@
 package replicated
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"syscall"
@@ -20,8 +21,8 @@ type outcomeChecker struct {
 	recorded *datanodepb.Outcomes
 	// leads is true for a region leader, which may decide the entries of other builds.
 	leads bool
-	// inGap is true for a follower whose leader has lost the outcomes, but can send a snapshot.
-	inGap bool
+	// leaderLacksOutcomes is true for a follower whose leader can only send a snapshot instead.
+	leaderLacksOutcomes bool
 	// waits is true for a copy that needs a recorded outcome for each write.
 	waits bool
 	// stopsAtOnce is true for a StateMachine, which loses nothing by getting one write at a time.
@@ -32,11 +33,13 @@ type outcomeChecker struct {
 
 	// messages has the refusals of the series.
 	messages []*datanodepb.Refusal
+	// decisions has the writes of other builds that this build has applied without a record.
+	decisions []*datanodepb.Decision
 	// unconfirmed is the last entry whose outcome all in-sync replicas must record before a client
 	// learns it. systemRefusal is the last refusal that may be a local fault.
 	unconfirmed, systemRefusal uint64
-	// lost is the last skipped write that another build may have decided otherwise.
-	lost uint64
+	// lostOutcome is the last skipped write that another build may have decided otherwise.
+	lostOutcome uint64
 }
 
 // checkVersion returns a blockage unless the program can apply entry seq under a data version.
@@ -94,23 +97,32 @@ func (f *outcomeChecker) checkRefusal(seq uint64, e *datanodepb.Entry, refusal e
 		return nil
 	case outcomes.Covers(f.recorded, seq):
 		return f.block(seq, e, fmt.Sprintf("the program refuses write %d, which was applied: %.200q", seq, refusal))
-	case f.build.agreesOn(e), f.isUnchecked(e) && !f.inGap, e.GetOutcomeIsConfirmed():
+	case f.build.agreesOn(e), f.isUnchecked(e) && !f.leaderLacksOutcomes, e.GetOutcomeIsConfirmed():
 		return nil
 	}
 	return f.block(seq, e, fmt.Sprintf("the program refuses write %d, which another build may have applied: %.200q", seq, refusal))
 }
 
 func (f *outcomeChecker) block(seq uint64, e *datanodepb.Entry, cause string) error {
+	needed := cmp.Or(outcomes.DeciderOf(f.recorded, seq), f.nameOf(e.GetBuild()))
 	return &blockage{
-		BlockedError: datanode.BlockedError{NeededBuild: f.nameOf(e.GetBuild()), Cause: cause},
+		BlockedError: datanode.BlockedError{NeededBuild: needed, Cause: cause},
 		seq:          seq, unrecorded: !outcomes.Covers(f.recorded, seq),
 	}
 }
 
 func (f *outcomeChecker) noteApplied(seq uint64, e *datanodepb.Entry) {
-	if e.GetOutcomeIsConfirmed() || f.build != nil && !f.build.agreesOn(e) {
+	isForeign := f.build != nil && !f.build.agreesOn(e)
+	if isForeign || e.GetOutcomeIsConfirmed() {
 		f.unconfirmed = seq
 	}
+	if !isForeign || outcomes.Covers(f.recorded, seq) {
+		return
+	}
+	if len(f.decisions) == 0 { // one is enough, because no other build decides within a series
+		f.decisions = []*datanodepb.Decision{{AfterSequence: seq - 1, Build: f.build.name}}
+	}
+	f.decisions[0].LastSequence = seq
 }
 
 // noteSkipped reports whether the outcome of a write that was not given to the machine is unknown.
@@ -119,7 +131,7 @@ func (f *outcomeChecker) noteSkipped(seq uint64, e *datanodepb.Entry) bool {
 		return false
 	}
 	if e.GetOutcomeIsConfirmed() {
-		f.lost = seq
+		f.lostOutcome = seq
 	}
 	return true
 }

@@ -128,7 +128,7 @@ func (b *diskBackend) followEngine(p *progress) error {
 	default:
 		f := &outcomeChecker{recorded: b.r.history.Slice(p.applied.Seq, applied.Seq)}
 		err = p.replay(b.r.ctx, b.r.log.Read, applied.Seq, skipWrites, f)
-		b.r.lost.Store(f.lost)
+		b.r.lostOutcome.Store(f.lostOutcome)
 	}
 	if err != nil && b.r.acceptsLoss() {
 		p.applied, p.refusals = applied, refusals{after: applied.Seq}

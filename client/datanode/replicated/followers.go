@@ -48,6 +48,6 @@ func (r *replica) noteFollower(node uint64, info followerInfo) {
 		}
 	}
 	if !f.haveOtherBuild.Swap(differs) && differs && r.applied().Seq > r.replayThrough {
-		r.urgent.Add(1) // the last writes were applied as if all builds agreed
+		r.changesToSync.Add(1) // the last writes were applied as if all builds agreed
 	}
 }

@@ -21,9 +21,9 @@ type outcomeState struct {
 	// The replica decides the entries up to ledThrough as the region leader, and those up to
 	// decideThrough because its leader names no outcomes for them.
 	ledThrough, decideThrough atomic.Uint64
-	// inGap and lost are as in the outcomeChecker.
-	inGap atomic.Bool
-	lost  atomic.Uint64
+	// leaderLacksOutcomes and lostOutcome are as in the outcomeChecker.
+	leaderLacksOutcomes atomic.Bool
+	lostOutcome         atomic.Uint64
 	// replayThrough and acceptThrough are for the outcomeChecker. They are set when the replica
 	// opens.
 	replayThrough, acceptThrough uint64
@@ -31,9 +31,9 @@ type outcomeState struct {
 	// unconfirmed and systemRefusal are as in the outcomeChecker. All in-sync replicas have
 	// recorded the outcomes up to confirmed.
 	unconfirmed, systemRefusal, confirmed atomic.Uint64
-	// urgent counts the changes of history that must be durable before a response. The first synced
-	// ones are.
-	urgent, synced atomic.Uint64
+	// changesToSync counts the changes of history that must be durable before a response, and
+	// syncedChanges those of them that are.
+	changesToSync, syncedChanges atomic.Uint64
 	// leaderBuild is from the last Append. It is nil before the first one.
 	leaderBuild atomic.Pointer[string]
 }
@@ -78,14 +78,15 @@ func (r *replica) publishState(f *outcomeChecker, blocked *blockage) {
 	state := r.progress.freeze()
 	own := state.outcomes(previous)
 	own.Refusals = f.messages
+	own.Decisions = f.decisions
 	switch {
 	case blocked != nil && (blocked.unrecorded || blocked.inconsistent): // the build that can go on may decide otherwise
 	case previous < r.acceptThrough:
 		r.history.Put(own, state.applied)
-		r.urgent.Add(1)
+		r.changesToSync.Add(1)
 	case r.history.Last().Seq < state.applied.Seq:
 		if r.history.Extend(own, state.applied) || f.unconfirmed != 0 {
-			r.urgent.Add(1)
+			r.changesToSync.Add(1)
 		}
 	}
 	if f.leads {
@@ -107,7 +108,7 @@ func (r *replica) checkState(state, recorded *datanodepb.Outcomes) {
 	if seq := outcomes.FirstDifference(state, recorded); seq != 0 {
 		r.markInconsistent(leader, fmt.Sprintf("write %d had another outcome here than on the region leader", seq))
 	}
-	if seq := r.lost.Load(); outcomes.Covers(recorded, seq) {
+	if seq := r.lostOutcome.Load(); outcomes.Covers(recorded, seq) {
 		r.markInconsistent(leader, fmt.Sprintf("a crash has lost the outcome that write %d had here, and another build may have decided it", seq))
 	}
 }
@@ -124,7 +125,7 @@ func (r *replica) adoptLeaderOutcomes(request *datanodepb.AppendRequest, matched
 	contacted := r.noteLeaderBuild(request.GetBuild())
 	r.ledThrough.Store(0)
 	r.decideThrough.Store(0)
-	r.inGap.Store(false)
+	r.leaderLacksOutcomes.Store(false)
 	switch {
 	case theirs == nil: // from release 0.3.0
 		r.decideThrough.Store(matched)
@@ -133,7 +134,7 @@ func (r *replica) adoptLeaderOutcomes(request *datanodepb.AppendRequest, matched
 		r.decideThrough.Store(min(theirs.GetLastSequence(), matched))
 		return r.applyCommitted(matched)
 	case theirs.GetAfterSequence() > r.recordedThrough() && contacted: // a leader names all that it knows once it has noticed a restart
-		r.inGap.Store(true)
+		r.leaderLacksOutcomes.Store(true)
 		r.decideThrough.Store(min(theirs.GetAfterSequence(), matched))
 		if err := r.applySome(); err != nil {
 			return err
@@ -151,7 +152,7 @@ func (r *replica) adoptLeaderOutcomes(request *datanodepb.AppendRequest, matched
 	isNew := last.Seq > r.history.Last().Seq
 	buildsDiffer := !r.s.build.agreesWith(request.GetBuild(), datanode.DataVersions{})
 	if r.history.Put(theirs, last) || isNew && buildsDiffer {
-		r.urgent.Add(1)
+		r.changesToSync.Add(1)
 	}
 	raise(&r.committed, last.Seq)
 	r.checkState(r.current.Load().outcomes(theirs.GetAfterSequence()), theirs)
@@ -187,14 +188,14 @@ func (r *replica) saveOverruledWrites(theirs *datanodepb.Outcomes, last uint64) 
 
 // syncOutcomes makes the outcomes durable that a client may be about to learn.
 func (r *replica) syncOutcomes() error {
-	needed := r.urgent.Load()
-	if needed <= r.synced.Load() {
+	needed := r.changesToSync.Load()
+	if needed <= r.syncedChanges.Load() {
 		return nil
 	}
 	if err := r.s.storage.journal.Sync(); err != nil {
 		return err
 	}
-	raise(&r.synced, needed)
+	raise(&r.syncedChanges, needed)
 	return nil
 }
 
@@ -223,7 +224,7 @@ func (r *replica) compareWithFollower(p datanode.Progress, resp *datanodepb.Appe
 	}
 	if own := r.history.Last().Seq; ok && p.Required && theirs.GetAfterSequence() <= own && own < last.Seq {
 		r.history.Extend(theirs, last)
-		r.urgent.Add(1)
+		r.changesToSync.Add(1)
 		r.checkState(r.current.Load().outcomes(own), theirs)
 		r.unblockIfDecided()
 	}

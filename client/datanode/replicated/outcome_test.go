@@ -98,9 +98,10 @@ func TestRefusedWriteStaysWithoutEffect(t *testing.T) {
 
 func TestFailoverToAnotherBuildKeepsEachOutcome(t *testing.T) {
 	suite.Simulation(t)
-	for _, leads := range []release{lenient, strict} {
+	for _, pair := range []struct{ leads, follows release }{{lenient, strict}, {strict, lenient}} {
+		leads := pair.leads
 		t.Run(leads.build, func(t *testing.T) {
-			simulateReleases(t, localKinds, map[release]release{lenient: strict, strict: lenient}[leads], func(t *testing.T, c *releaseCluster) {
+			simulateReleases(t, localKinds, pair.follows, func(t *testing.T, c *releaseCluster) {
 				defer c.keepsReplicas()()
 				c.switchTo(leads, inOrder, c.nodes[0])
 				c.lead(c.nodes[0])
@@ -109,7 +110,7 @@ func TestFailoverToAnotherBuildKeepsEachOutcome(t *testing.T) {
 					applied = 1
 				}
 				c.kill(c.nodes[0])
-				if leads == strict {
+				if leads.build == strict.build {
 					c.wantCount("2")
 				}
 				time.Sleep(10 * time.Second)
@@ -119,6 +120,38 @@ func TestFailoverToAnotherBuildKeepsEachOutcome(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The strict leader logs a write, and crashes before it records its refusal. So its lenient successor
+// decides.
+func TestStatusNamesTheBuildThatHasAppliedAWrite(t *testing.T) {
+	suite.Simulation(t)
+	simulateReleases(t, allKinds, lenient, func(t *testing.T, c *releaseCluster) {
+		defer c.keepsReplicas()()
+		n := c.nodes[0]
+		refused := make(chan struct{})
+		crashing := strict
+		crashing.onRefusal = sync.OnceFunc(func() {
+			n.crashed.Store(true)
+			c.net.Crash(n.host)
+			close(refused)
+		})
+		c.switchTo(crashing, inOrder, n)
+		c.lead(n)
+		var writer sync.WaitGroup
+		writer.Go(func() { c.count(1, disputed) })
+		<-refused
+		c.kill(n)
+		writer.Wait()
+		time.Sleep(2 * recordDelay)
+
+		c.switchTo(strict, c.crashAll, c.nodes...)
+		c.wantUnavailable()
+		c.wantStatus("Run build lenient")
+		c.switchTo(lenient, inOrder, c.nodes[1])
+		time.Sleep(time.Minute)
+		c.wantEverywhere(1)
+	})
 }
 
 // The leader's engine has applied a write, and crashes before any other replica learns that.

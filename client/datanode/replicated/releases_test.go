@@ -35,6 +35,8 @@ type release struct {
 	unreadable bool
 	// hasLog makes the engine save each batch, as one with a write-ahead log does.
 	hasLog bool
+	// onRefusal runs before each refusal, unless it is nil.
+	onRefusal func()
 }
 
 var (
@@ -46,10 +48,13 @@ var (
 )
 
 func (r release) check(value []byte, version uint32) error {
-	if r.refusesFrom != 0 && version >= r.refusesFrom && string(value) == cmp.Or(r.value, string(disputed)) {
-		return fmt.Errorf("%s refuses it", r.build)
+	if r.refusesFrom == 0 || version < r.refusesFrom || string(value) != cmp.Or(r.value, string(disputed)) {
+		return nil
 	}
-	return nil
+	if r.onRefusal != nil {
+		r.onRefusal()
+	}
+	return fmt.Errorf("%s refuses it", r.build)
 }
 
 func (r release) newMachine(datanode.ReplicaInfo) *releaseMachine {

@@ -60,7 +60,7 @@ func (r *sharedRegion) apply(batch *datanodepb.AppendRequest, recorded *datanode
 	if outcomes.Covers(recorded, r.progress.applied.Seq) || entries[0].GetSchema() != nil { // that entry is alone, and no write
 		return nil
 	}
-	r.unrecorded = &datanodepb.Outcomes{AfterSequence: after, LastSequence: r.progress.applied.Seq, Refusals: f.messages}
+	r.unrecorded = &datanodepb.Outcomes{AfterSequence: after, LastSequence: r.progress.applied.Seq, Refusals: f.messages, Decisions: f.decisions}
 	for _, m := range f.messages {
 		r.unrecorded.RefusedSequences = append(r.unrecorded.RefusedSequences, m.GetSequence())
 	}

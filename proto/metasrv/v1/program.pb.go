@@ -140,8 +140,9 @@ type BlockedReplica struct {
 	ReplicaId uint64                 `protobuf:"varint,2,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
 	// If not 0, the program must support this data version.
 	NeededDataVersion uint32 `protobuf:"varint,3,opt,name=needed_data_version,json=neededDataVersion,proto3" json:"needed_data_version,omitempty"`
-	// Otherwise this NodeInfo.build has logged the write that the program can't apply. Empty if that
-	// build is unknown. It may be the node's own build, if a setting or a local fault is the cause.
+	// Otherwise this NodeInfo.build has applied the write that the program refuses, or may have. Empty
+	// if that build is unknown. It may be the node's own build, if a setting or a local fault is the
+	// cause.
 	NeededBuild string `protobuf:"bytes,4,opt,name=needed_build,json=neededBuild,proto3" json:"needed_build,omitempty"`
 	// What has happened (human-readable). A node with many blocked replicas sends it only for some.
 	Cause         string `protobuf:"bytes,5,opt,name=cause,proto3" json:"cause,omitempty"`

@@ -29,6 +29,8 @@ type History struct {
 	// refused and messages are in rising order. Their elements never change.
 	refused  []uint64
 	messages []message
+	// decisions is in rising order. Its elements are never shared.
+	decisions []*datanodepb.Decision
 	// While unsaved is true, the file lacks the outcomes that follow entry savedThrough.
 	unsaved      bool
 	savedThrough uint64
@@ -106,6 +108,7 @@ func (h *History) Slice(after, last uint64) *datanodepb.Outcomes {
 func (h *History) slice(after, last uint64) *datanodepb.Outcomes {
 	o := &datanodepb.Outcomes{AfterSequence: max(after, h.after), LastSequence: min(last, h.last.Seq)}
 	o.RefusedSequences = Within(h.refused, o.AfterSequence, o.LastSequence)
+	o.Decisions = appendDecisions(nil, h.decisions, o.AfterSequence, o.LastSequence)
 	size := 0
 	for _, m := range slices.Backward(h.messages[:h.countMessagesThrough(o.LastSequence)]) {
 		if m.GetSequence() <= o.AfterSequence || size > maxMessageBytes {
@@ -162,6 +165,7 @@ func (h *History) extend(o *datanodepb.Outcomes, last datanode.Position) (notabl
 			h.messages = append(h.messages, message{r, time.Now()})
 		}
 	}
+	h.decisions = appendDecisions(h.decisions, o.GetDecisions(), h.last.Seq, last.Seq)
 	h.markUnsaved(h.last.Seq)
 	h.last = last
 	return len(refused) > 0
@@ -171,6 +175,7 @@ func (h *History) extend(o *datanodepb.Outcomes, last datanode.Position) (notabl
 func (h *History) truncate(end datanode.Position) {
 	h.refused = Within(h.refused, 0, end.Seq)
 	h.messages = slices.Clip(h.messages[:h.countMessagesThrough(end.Seq)])
+	h.decisions = appendDecisions(nil, h.decisions, 0, end.Seq)
 	h.last = end
 	h.markUnsaved(end.Seq)
 }
@@ -188,6 +193,7 @@ func (h *History) reset(start datanode.Position) {
 	h.last = start
 	h.refused = nil
 	h.messages = nil
+	h.decisions = nil
 	h.markUnsaved(0)
 }
 
@@ -210,6 +216,7 @@ func (h *History) Trim(seq uint64, minRefusals int) {
 		h.after = h.refused[count-1]
 		h.refused = slices.Clone(h.refused[count:])
 	}
+	h.decisions = trimDecisions(h.decisions, seq)
 	expired := 0
 	for expired < len(h.messages) && time.Since(h.messages[expired].recordedAt) > writeids.Lifetime {
 		expired++

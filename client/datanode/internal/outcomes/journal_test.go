@@ -54,9 +54,10 @@ func outcomesOf(after, last uint64, refused ...uint64) (*datanodepb.Outcomes, da
 	return o, datanode.Position{Epoch: 1, Seq: last}
 }
 
-// model has, for each known entry, whether it was refused.
+// model has, for each known entry, whether it was refused, and which build has decided that.
 type model struct {
 	refused     map[uint64]bool
+	deciders    map[uint64]string
 	after, last uint64
 }
 
@@ -65,9 +66,13 @@ func (m *model) put(o *datanodepb.Outcomes, replaces bool) {
 		m.after = o.GetAfterSequence()
 		m.last = o.GetAfterSequence()
 	}
+	takes := false // from the first new or changed outcome on
 	for seq := max(m.after, o.GetAfterSequence()) + 1; seq <= o.GetLastSequence(); seq++ {
-		if replaces || seq > m.last {
-			m.refused[seq] = slices.Contains(o.GetRefusedSequences(), seq)
+		refused := slices.Contains(o.GetRefusedSequences(), seq)
+		takes = takes || seq > m.last || replaces && refused != m.refused[seq]
+		if takes {
+			m.refused[seq] = refused
+			m.deciders[seq] = DeciderOf(o, seq)
 		}
 	}
 	m.last = max(m.last, o.GetLastSequence())
@@ -83,6 +88,9 @@ func (m *model) check(t *rapid.T, h *History) {
 		if IsRefused(got, seq) != m.refused[seq] || m.refused[seq] != (string(message) == fmt.Sprint("no ", seq)) {
 			t.Fatalf("entry %d in %v: want refused: %t", seq, got, m.refused[seq])
 		}
+		if DeciderOf(got, seq) != m.deciders[seq] {
+			t.Fatalf("entry %d in %v: want the build %q", seq, got, m.deciders[seq])
+		}
 	}
 }
 
@@ -91,14 +99,18 @@ func TestJournalAgainstAModel(t *testing.T) {
 	property.Check(t, func(t *rapid.T) {
 		must(t, os.RemoveAll(config(dir).Path))
 		j := open(t, dir)
-		m := &model{refused: map[uint64]bool{}}
+		m := &model{refused: map[uint64]bool{}, deciders: map[uint64]string{}}
 		defer func() { j.discardFile() }()
 		must(t, j.Maintain())
 		draw := func() (*datanodepb.Outcomes, datanode.Position) {
 			after := rapid.Uint64Range(m.last-min(m.last, 4), m.last+1).Draw(t, "after")
 			last := after + rapid.Uint64Range(1, 4).Draw(t, "count")
 			refused := rapid.SliceOfDistinct(rapid.Uint64Range(after+1, last), rapid.ID).Draw(t, "refused")
-			return outcomesOf(after, last, slices.Sorted(slices.Values(refused))...)
+			o, position := outcomesOf(after, last, slices.Sorted(slices.Values(refused))...)
+			if build := rapid.SampledFrom([]string{"", "v1", "v2"}).Draw(t, "build"); build != "" {
+				o.Decisions = []*datanodepb.Decision{{AfterSequence: rapid.Uint64Range(after, last-1).Draw(t, "decidedAfter"), LastSequence: last, Build: build}}
+			}
+			return o, position
 		}
 		for range 12 {
 			switch rapid.SampledFrom([]string{"put", "put", "extend", "trim", "reset", "maintain", "kill"}).Draw(t, "step") {
@@ -184,7 +196,9 @@ func TestFileAndMemoryAreBounded(t *testing.T) {
 		j.History(dropped).Extend(outcomesOf(0, 1, 1))
 		h := j.History(replica)
 		for seq := range uint64(100) {
-			h.Extend(outcomesOf(seq, seq+1, seq+1))
+			o, last := outcomesOf(seq, seq+1, seq+1)
+			o.Decisions = []*datanodepb.Decision{{AfterSequence: seq, LastSequence: seq + 1, Build: fmt.Sprint(seq % 2)}}
+			h.Extend(o, last)
 			time.Sleep(writeids.Lifetime / 2)
 			h.Trim(seq, 5)
 			must(t, j.Maintain())
@@ -193,6 +207,9 @@ func TestFileAndMemoryAreBounded(t *testing.T) {
 		must(t, err)
 		if file.Size() > 2*config(dir).MinRewriteBytes || len(h.refused) != 5 || len(h.messages) != 2 || len(j.histories) != 1 {
 			t.Errorf("the file has %d bytes, for %d replicas, %d refusals and %d messages", file.Size(), len(j.histories), len(h.refused), len(h.messages))
+		}
+		if len(h.decisions) != minDecisions {
+			t.Errorf("the history has %d decisions", len(h.decisions))
 		}
 	})
 }

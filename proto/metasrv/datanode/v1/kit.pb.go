@@ -396,7 +396,9 @@ type Outcomes struct {
 	// In rising order.
 	RefusedSequences []uint64 `protobuf:"varint,3,rep,packed,name=refused_sequences,json=refusedSequences,proto3" json:"refused_sequences,omitempty"`
 	// The messages of recent refusals, for retries. In rising order.
-	Refusals      []*Refusal `protobuf:"bytes,4,rep,name=refusals,proto3" json:"refusals,omitempty"`
+	Refusals []*Refusal `protobuf:"bytes,4,rep,name=refusals,proto3" json:"refusals,omitempty"`
+	// In rising order. The other applied writes were decided by the build that has logged them.
+	Decisions     []*Decision `protobuf:"bytes,5,rep,name=decisions,proto3" json:"decisions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -459,6 +461,75 @@ func (x *Outcomes) GetRefusals() []*Refusal {
 	return nil
 }
 
+func (x *Outcomes) GetDecisions() []*Decision {
+	if x != nil {
+		return x.Decisions
+	}
+	return nil
+}
+
+// Decision names the build that has applied the writes of a range, such as that of a new region
+// leader that has found them in its log.
+type Decision struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	AfterSequence uint64                 `protobuf:"varint,1,opt,name=after_sequence,json=afterSequence,proto3" json:"after_sequence,omitempty"`
+	LastSequence  uint64                 `protobuf:"varint,2,opt,name=last_sequence,json=lastSequence,proto3" json:"last_sequence,omitempty"`
+	Build         string                 `protobuf:"bytes,3,opt,name=build,proto3" json:"build,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Decision) Reset() {
+	*x = Decision{}
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Decision) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Decision) ProtoMessage() {}
+
+func (x *Decision) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Decision.ProtoReflect.Descriptor instead.
+func (*Decision) Descriptor() ([]byte, []int) {
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Decision) GetAfterSequence() uint64 {
+	if x != nil {
+		return x.AfterSequence
+	}
+	return 0
+}
+
+func (x *Decision) GetLastSequence() uint64 {
+	if x != nil {
+		return x.LastSequence
+	}
+	return 0
+}
+
+func (x *Decision) GetBuild() string {
+	if x != nil {
+		return x.Build
+	}
+	return ""
+}
+
 // Refusal is the error with which a state machine has refused a write.
 type Refusal struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -470,7 +541,7 @@ type Refusal struct {
 
 func (x *Refusal) Reset() {
 	*x = Refusal{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[4]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -482,7 +553,7 @@ func (x *Refusal) String() string {
 func (*Refusal) ProtoMessage() {}
 
 func (x *Refusal) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[4]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -495,7 +566,7 @@ func (x *Refusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
 func (*Refusal) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{4}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Refusal) GetSequence() uint64 {
@@ -532,7 +603,7 @@ type OutcomeRecord struct {
 
 func (x *OutcomeRecord) Reset() {
 	*x = OutcomeRecord{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[5]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -544,7 +615,7 @@ func (x *OutcomeRecord) String() string {
 func (*OutcomeRecord) ProtoMessage() {}
 
 func (x *OutcomeRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[5]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -557,7 +628,7 @@ func (x *OutcomeRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutcomeRecord.ProtoReflect.Descriptor instead.
 func (*OutcomeRecord) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{5}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *OutcomeRecord) GetRegionId() uint64 {
@@ -613,7 +684,7 @@ type InstallRequest struct {
 
 func (x *InstallRequest) Reset() {
 	*x = InstallRequest{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[6]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -625,7 +696,7 @@ func (x *InstallRequest) String() string {
 func (*InstallRequest) ProtoMessage() {}
 
 func (x *InstallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[6]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -638,7 +709,7 @@ func (x *InstallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstallRequest.ProtoReflect.Descriptor instead.
 func (*InstallRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{6}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *InstallRequest) GetRoute() *Route {
@@ -663,7 +734,7 @@ type InstallResponse struct {
 
 func (x *InstallResponse) Reset() {
 	*x = InstallResponse{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[7]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -675,7 +746,7 @@ func (x *InstallResponse) String() string {
 func (*InstallResponse) ProtoMessage() {}
 
 func (x *InstallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[7]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -688,7 +759,7 @@ func (x *InstallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstallResponse.ProtoReflect.Descriptor instead.
 func (*InstallResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{7}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{8}
 }
 
 type FetchRequest struct {
@@ -705,7 +776,7 @@ type FetchRequest struct {
 
 func (x *FetchRequest) Reset() {
 	*x = FetchRequest{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[8]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -717,7 +788,7 @@ func (x *FetchRequest) String() string {
 func (*FetchRequest) ProtoMessage() {}
 
 func (x *FetchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[8]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -730,7 +801,7 @@ func (x *FetchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchRequest.ProtoReflect.Descriptor instead.
 func (*FetchRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{8}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *FetchRequest) GetRoute() *Route {
@@ -764,7 +835,7 @@ type FetchResponse struct {
 
 func (x *FetchResponse) Reset() {
 	*x = FetchResponse{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[9]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -776,7 +847,7 @@ func (x *FetchResponse) String() string {
 func (*FetchResponse) ProtoMessage() {}
 
 func (x *FetchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[9]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -789,7 +860,7 @@ func (x *FetchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchResponse.ProtoReflect.Descriptor instead.
 func (*FetchResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{9}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *FetchResponse) GetData() []byte {
@@ -830,7 +901,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[10]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -842,7 +913,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[10]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -855,7 +926,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{10}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SnapshotHeader) GetEpoch() uint64 {
@@ -941,7 +1012,7 @@ type AppliedWrite struct {
 
 func (x *AppliedWrite) Reset() {
 	*x = AppliedWrite{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[11]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -953,7 +1024,7 @@ func (x *AppliedWrite) String() string {
 func (*AppliedWrite) ProtoMessage() {}
 
 func (x *AppliedWrite) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[11]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -966,7 +1037,7 @@ func (x *AppliedWrite) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppliedWrite.ProtoReflect.Descriptor instead.
 func (*AppliedWrite) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{11}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *AppliedWrite) GetWriteId() []byte {
@@ -1012,7 +1083,7 @@ type ReplicaRecord struct {
 
 func (x *ReplicaRecord) Reset() {
 	*x = ReplicaRecord{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[12]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1024,7 +1095,7 @@ func (x *ReplicaRecord) String() string {
 func (*ReplicaRecord) ProtoMessage() {}
 
 func (x *ReplicaRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[12]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1037,7 +1108,7 @@ func (x *ReplicaRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaRecord.ProtoReflect.Descriptor instead.
 func (*ReplicaRecord) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{12}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ReplicaRecord) GetTable() *v1.Table {
@@ -1085,7 +1156,7 @@ type LogPosition struct {
 
 func (x *LogPosition) Reset() {
 	*x = LogPosition{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[13]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1097,7 +1168,7 @@ func (x *LogPosition) String() string {
 func (*LogPosition) ProtoMessage() {}
 
 func (x *LogPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[13]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1110,7 +1181,7 @@ func (x *LogPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogPosition.ProtoReflect.Descriptor instead.
 func (*LogPosition) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{13}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *LogPosition) GetEpoch() uint64 {
@@ -1136,7 +1207,7 @@ type Rows struct {
 
 func (x *Rows) Reset() {
 	*x = Rows{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[14]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1148,7 +1219,7 @@ func (x *Rows) String() string {
 func (*Rows) ProtoMessage() {}
 
 func (x *Rows) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[14]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1161,7 +1232,7 @@ func (x *Rows) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rows.ProtoReflect.Descriptor instead.
 func (*Rows) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{14}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Rows) GetRows() []*Row {
@@ -1181,7 +1252,7 @@ type Entries struct {
 
 func (x *Entries) Reset() {
 	*x = Entries{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[15]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1193,7 +1264,7 @@ func (x *Entries) String() string {
 func (*Entries) ProtoMessage() {}
 
 func (x *Entries) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[15]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1206,7 +1277,7 @@ func (x *Entries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entries.ProtoReflect.Descriptor instead.
 func (*Entries) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{15}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Entries) GetEntries() []*Entry {
@@ -1232,7 +1303,7 @@ type LogManifest struct {
 
 func (x *LogManifest) Reset() {
 	*x = LogManifest{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[16]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1244,7 +1315,7 @@ func (x *LogManifest) String() string {
 func (*LogManifest) ProtoMessage() {}
 
 func (x *LogManifest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[16]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1257,7 +1328,7 @@ func (x *LogManifest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogManifest.ProtoReflect.Descriptor instead.
 func (*LogManifest) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{16}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LogManifest) GetLogs() []*LogManifest_Log {
@@ -1303,7 +1374,7 @@ type LogManifest_Log struct {
 
 func (x *LogManifest_Log) Reset() {
 	*x = LogManifest_Log{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[17]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1315,7 +1386,7 @@ func (x *LogManifest_Log) String() string {
 func (*LogManifest_Log) ProtoMessage() {}
 
 func (x *LogManifest_Log) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[17]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1328,7 +1399,7 @@ func (x *LogManifest_Log) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogManifest_Log.ProtoReflect.Descriptor instead.
 func (*LogManifest_Log) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{16, 0}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{17, 0}
 }
 
 func (x *LogManifest_Log) GetRegionId() uint64 {
@@ -1405,12 +1476,17 @@ const file_metasrv_datanode_v1_kit_proto_rawDesc = "" +
 	"\boutcomes\x18\x04 \x01(\v2\x1d.metasrv.datanode.v1.OutcomesR\boutcomes\x12\x1a\n" +
 	"\bdiverged\x18\x05 \x01(\bR\bdiverged\x12\x14\n" +
 	"\x05build\x18\x06 \x01(\tR\x05build\x12A\n" +
-	"\rdata_versions\x18\a \x01(\v2\x1c.metasrv.v1.DataVersionRangeR\fdataVersions\"\xbd\x01\n" +
+	"\rdata_versions\x18\a \x01(\v2\x1c.metasrv.v1.DataVersionRangeR\fdataVersions\"\xfa\x01\n" +
 	"\bOutcomes\x12%\n" +
 	"\x0eafter_sequence\x18\x01 \x01(\x04R\rafterSequence\x12#\n" +
 	"\rlast_sequence\x18\x02 \x01(\x04R\flastSequence\x12+\n" +
 	"\x11refused_sequences\x18\x03 \x03(\x04R\x10refusedSequences\x128\n" +
-	"\brefusals\x18\x04 \x03(\v2\x1c.metasrv.datanode.v1.RefusalR\brefusals\"?\n" +
+	"\brefusals\x18\x04 \x03(\v2\x1c.metasrv.datanode.v1.RefusalR\brefusals\x12;\n" +
+	"\tdecisions\x18\x05 \x03(\v2\x1d.metasrv.datanode.v1.DecisionR\tdecisions\"l\n" +
+	"\bDecision\x12%\n" +
+	"\x0eafter_sequence\x18\x01 \x01(\x04R\rafterSequence\x12#\n" +
+	"\rlast_sequence\x18\x02 \x01(\x04R\flastSequence\x12\x14\n" +
+	"\x05build\x18\x03 \x01(\tR\x05build\"?\n" +
 	"\aRefusal\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\fR\amessage\"\xde\x01\n" +
@@ -1496,73 +1572,75 @@ func file_metasrv_datanode_v1_kit_proto_rawDescGZIP() []byte {
 	return file_metasrv_datanode_v1_kit_proto_rawDescData
 }
 
-var file_metasrv_datanode_v1_kit_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_metasrv_datanode_v1_kit_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_metasrv_datanode_v1_kit_proto_goTypes = []any{
 	(*Entry)(nil),               // 0: metasrv.datanode.v1.Entry
 	(*AppendRequest)(nil),       // 1: metasrv.datanode.v1.AppendRequest
 	(*AppendResponse)(nil),      // 2: metasrv.datanode.v1.AppendResponse
 	(*Outcomes)(nil),            // 3: metasrv.datanode.v1.Outcomes
-	(*Refusal)(nil),             // 4: metasrv.datanode.v1.Refusal
-	(*OutcomeRecord)(nil),       // 5: metasrv.datanode.v1.OutcomeRecord
-	(*InstallRequest)(nil),      // 6: metasrv.datanode.v1.InstallRequest
-	(*InstallResponse)(nil),     // 7: metasrv.datanode.v1.InstallResponse
-	(*FetchRequest)(nil),        // 8: metasrv.datanode.v1.FetchRequest
-	(*FetchResponse)(nil),       // 9: metasrv.datanode.v1.FetchResponse
-	(*SnapshotHeader)(nil),      // 10: metasrv.datanode.v1.SnapshotHeader
-	(*AppliedWrite)(nil),        // 11: metasrv.datanode.v1.AppliedWrite
-	(*ReplicaRecord)(nil),       // 12: metasrv.datanode.v1.ReplicaRecord
-	(*LogPosition)(nil),         // 13: metasrv.datanode.v1.LogPosition
-	(*Rows)(nil),                // 14: metasrv.datanode.v1.Rows
-	(*Entries)(nil),             // 15: metasrv.datanode.v1.Entries
-	(*LogManifest)(nil),         // 16: metasrv.datanode.v1.LogManifest
-	(*LogManifest_Log)(nil),     // 17: metasrv.datanode.v1.LogManifest.Log
-	(*v1.TableSchema)(nil),      // 18: metasrv.v1.TableSchema
-	(*Route)(nil),               // 19: metasrv.datanode.v1.Route
-	(*Ack)(nil),                 // 20: metasrv.datanode.v1.Ack
-	(*v1.DataVersionRange)(nil), // 21: metasrv.v1.DataVersionRange
-	(*v1.Table)(nil),            // 22: metasrv.v1.Table
-	(*v1.RegionConfig)(nil),     // 23: metasrv.v1.RegionConfig
-	(v1.ReplicaRole)(0),         // 24: metasrv.v1.ReplicaRole
-	(*Row)(nil),                 // 25: metasrv.datanode.v1.Row
-	(*Calls)(nil),               // 26: metasrv.datanode.v1.Calls
+	(*Decision)(nil),            // 4: metasrv.datanode.v1.Decision
+	(*Refusal)(nil),             // 5: metasrv.datanode.v1.Refusal
+	(*OutcomeRecord)(nil),       // 6: metasrv.datanode.v1.OutcomeRecord
+	(*InstallRequest)(nil),      // 7: metasrv.datanode.v1.InstallRequest
+	(*InstallResponse)(nil),     // 8: metasrv.datanode.v1.InstallResponse
+	(*FetchRequest)(nil),        // 9: metasrv.datanode.v1.FetchRequest
+	(*FetchResponse)(nil),       // 10: metasrv.datanode.v1.FetchResponse
+	(*SnapshotHeader)(nil),      // 11: metasrv.datanode.v1.SnapshotHeader
+	(*AppliedWrite)(nil),        // 12: metasrv.datanode.v1.AppliedWrite
+	(*ReplicaRecord)(nil),       // 13: metasrv.datanode.v1.ReplicaRecord
+	(*LogPosition)(nil),         // 14: metasrv.datanode.v1.LogPosition
+	(*Rows)(nil),                // 15: metasrv.datanode.v1.Rows
+	(*Entries)(nil),             // 16: metasrv.datanode.v1.Entries
+	(*LogManifest)(nil),         // 17: metasrv.datanode.v1.LogManifest
+	(*LogManifest_Log)(nil),     // 18: metasrv.datanode.v1.LogManifest.Log
+	(*v1.TableSchema)(nil),      // 19: metasrv.v1.TableSchema
+	(*Route)(nil),               // 20: metasrv.datanode.v1.Route
+	(*Ack)(nil),                 // 21: metasrv.datanode.v1.Ack
+	(*v1.DataVersionRange)(nil), // 22: metasrv.v1.DataVersionRange
+	(*v1.Table)(nil),            // 23: metasrv.v1.Table
+	(*v1.RegionConfig)(nil),     // 24: metasrv.v1.RegionConfig
+	(v1.ReplicaRole)(0),         // 25: metasrv.v1.ReplicaRole
+	(*Row)(nil),                 // 26: metasrv.datanode.v1.Row
+	(*Calls)(nil),               // 27: metasrv.datanode.v1.Calls
 }
 var file_metasrv_datanode_v1_kit_proto_depIdxs = []int32{
-	18, // 0: metasrv.datanode.v1.Entry.schema:type_name -> metasrv.v1.TableSchema
-	19, // 1: metasrv.datanode.v1.AppendRequest.route:type_name -> metasrv.datanode.v1.Route
+	19, // 0: metasrv.datanode.v1.Entry.schema:type_name -> metasrv.v1.TableSchema
+	20, // 1: metasrv.datanode.v1.AppendRequest.route:type_name -> metasrv.datanode.v1.Route
 	0,  // 2: metasrv.datanode.v1.AppendRequest.entries:type_name -> metasrv.datanode.v1.Entry
 	3,  // 3: metasrv.datanode.v1.AppendRequest.outcomes:type_name -> metasrv.datanode.v1.Outcomes
-	20, // 4: metasrv.datanode.v1.AppendResponse.ack:type_name -> metasrv.datanode.v1.Ack
+	21, // 4: metasrv.datanode.v1.AppendResponse.ack:type_name -> metasrv.datanode.v1.Ack
 	3,  // 5: metasrv.datanode.v1.AppendResponse.outcomes:type_name -> metasrv.datanode.v1.Outcomes
-	21, // 6: metasrv.datanode.v1.AppendResponse.data_versions:type_name -> metasrv.v1.DataVersionRange
-	4,  // 7: metasrv.datanode.v1.Outcomes.refusals:type_name -> metasrv.datanode.v1.Refusal
-	3,  // 8: metasrv.datanode.v1.OutcomeRecord.outcomes:type_name -> metasrv.datanode.v1.Outcomes
-	19, // 9: metasrv.datanode.v1.InstallRequest.route:type_name -> metasrv.datanode.v1.Route
-	19, // 10: metasrv.datanode.v1.FetchRequest.route:type_name -> metasrv.datanode.v1.Route
-	21, // 11: metasrv.datanode.v1.FetchRequest.data_versions:type_name -> metasrv.v1.DataVersionRange
-	11, // 12: metasrv.datanode.v1.SnapshotHeader.writes:type_name -> metasrv.datanode.v1.AppliedWrite
-	18, // 13: metasrv.datanode.v1.SnapshotHeader.schema:type_name -> metasrv.v1.TableSchema
-	3,  // 14: metasrv.datanode.v1.SnapshotHeader.outcomes:type_name -> metasrv.datanode.v1.Outcomes
-	13, // 15: metasrv.datanode.v1.SnapshotHeader.sources:type_name -> metasrv.datanode.v1.LogPosition
-	22, // 16: metasrv.datanode.v1.ReplicaRecord.table:type_name -> metasrv.v1.Table
-	23, // 17: metasrv.datanode.v1.ReplicaRecord.config:type_name -> metasrv.v1.RegionConfig
-	24, // 18: metasrv.datanode.v1.ReplicaRecord.role:type_name -> metasrv.v1.ReplicaRole
-	25, // 19: metasrv.datanode.v1.Rows.rows:type_name -> metasrv.datanode.v1.Row
-	0,  // 20: metasrv.datanode.v1.Entries.entries:type_name -> metasrv.datanode.v1.Entry
-	17, // 21: metasrv.datanode.v1.LogManifest.logs:type_name -> metasrv.datanode.v1.LogManifest.Log
-	13, // 22: metasrv.datanode.v1.LogManifest.Log.end:type_name -> metasrv.datanode.v1.LogPosition
-	1,  // 23: metasrv.datanode.v1.Replication.Append:input_type -> metasrv.datanode.v1.AppendRequest
-	6,  // 24: metasrv.datanode.v1.Replication.Install:input_type -> metasrv.datanode.v1.InstallRequest
-	26, // 25: metasrv.datanode.v1.Replication.AppendStream:input_type -> metasrv.datanode.v1.Calls
-	8,  // 26: metasrv.datanode.v1.Replication.Fetch:input_type -> metasrv.datanode.v1.FetchRequest
-	2,  // 27: metasrv.datanode.v1.Replication.Append:output_type -> metasrv.datanode.v1.AppendResponse
-	7,  // 28: metasrv.datanode.v1.Replication.Install:output_type -> metasrv.datanode.v1.InstallResponse
-	26, // 29: metasrv.datanode.v1.Replication.AppendStream:output_type -> metasrv.datanode.v1.Calls
-	9,  // 30: metasrv.datanode.v1.Replication.Fetch:output_type -> metasrv.datanode.v1.FetchResponse
-	27, // [27:31] is the sub-list for method output_type
-	23, // [23:27] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	22, // 6: metasrv.datanode.v1.AppendResponse.data_versions:type_name -> metasrv.v1.DataVersionRange
+	5,  // 7: metasrv.datanode.v1.Outcomes.refusals:type_name -> metasrv.datanode.v1.Refusal
+	4,  // 8: metasrv.datanode.v1.Outcomes.decisions:type_name -> metasrv.datanode.v1.Decision
+	3,  // 9: metasrv.datanode.v1.OutcomeRecord.outcomes:type_name -> metasrv.datanode.v1.Outcomes
+	20, // 10: metasrv.datanode.v1.InstallRequest.route:type_name -> metasrv.datanode.v1.Route
+	20, // 11: metasrv.datanode.v1.FetchRequest.route:type_name -> metasrv.datanode.v1.Route
+	22, // 12: metasrv.datanode.v1.FetchRequest.data_versions:type_name -> metasrv.v1.DataVersionRange
+	12, // 13: metasrv.datanode.v1.SnapshotHeader.writes:type_name -> metasrv.datanode.v1.AppliedWrite
+	19, // 14: metasrv.datanode.v1.SnapshotHeader.schema:type_name -> metasrv.v1.TableSchema
+	3,  // 15: metasrv.datanode.v1.SnapshotHeader.outcomes:type_name -> metasrv.datanode.v1.Outcomes
+	14, // 16: metasrv.datanode.v1.SnapshotHeader.sources:type_name -> metasrv.datanode.v1.LogPosition
+	23, // 17: metasrv.datanode.v1.ReplicaRecord.table:type_name -> metasrv.v1.Table
+	24, // 18: metasrv.datanode.v1.ReplicaRecord.config:type_name -> metasrv.v1.RegionConfig
+	25, // 19: metasrv.datanode.v1.ReplicaRecord.role:type_name -> metasrv.v1.ReplicaRole
+	26, // 20: metasrv.datanode.v1.Rows.rows:type_name -> metasrv.datanode.v1.Row
+	0,  // 21: metasrv.datanode.v1.Entries.entries:type_name -> metasrv.datanode.v1.Entry
+	18, // 22: metasrv.datanode.v1.LogManifest.logs:type_name -> metasrv.datanode.v1.LogManifest.Log
+	14, // 23: metasrv.datanode.v1.LogManifest.Log.end:type_name -> metasrv.datanode.v1.LogPosition
+	1,  // 24: metasrv.datanode.v1.Replication.Append:input_type -> metasrv.datanode.v1.AppendRequest
+	7,  // 25: metasrv.datanode.v1.Replication.Install:input_type -> metasrv.datanode.v1.InstallRequest
+	27, // 26: metasrv.datanode.v1.Replication.AppendStream:input_type -> metasrv.datanode.v1.Calls
+	9,  // 27: metasrv.datanode.v1.Replication.Fetch:input_type -> metasrv.datanode.v1.FetchRequest
+	2,  // 28: metasrv.datanode.v1.Replication.Append:output_type -> metasrv.datanode.v1.AppendResponse
+	8,  // 29: metasrv.datanode.v1.Replication.Install:output_type -> metasrv.datanode.v1.InstallResponse
+	27, // 30: metasrv.datanode.v1.Replication.AppendStream:output_type -> metasrv.datanode.v1.Calls
+	10, // 31: metasrv.datanode.v1.Replication.Fetch:output_type -> metasrv.datanode.v1.FetchResponse
+	28, // [28:32] is the sub-list for method output_type
+	24, // [24:28] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_datanode_v1_kit_proto_init() }
@@ -1571,14 +1649,14 @@ func file_metasrv_datanode_v1_kit_proto_init() {
 		return
 	}
 	file_metasrv_datanode_v1_datanode_proto_init()
-	file_metasrv_datanode_v1_kit_proto_msgTypes[11].OneofWrappers = []any{}
+	file_metasrv_datanode_v1_kit_proto_msgTypes[12].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_datanode_v1_kit_proto_rawDesc), len(file_metasrv_datanode_v1_kit_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   18,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

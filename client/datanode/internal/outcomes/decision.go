@@ -1,0 +1,48 @@
+package outcomes
+
+import (
+	"slices"
+
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
+)
+
+// minDecisions is the number of decisions that Trim keeps, for followers that have stored entries
+// but not applied them.
+const minDecisions = 16
+
+// DeciderOf returns the build that has applied write seq. It returns "" if o names none, which
+// leaves the build that has logged the write.
+func DeciderOf(o *datanodepb.Outcomes, seq uint64) string {
+	for _, d := range o.GetDecisions() {
+		if d.GetAfterSequence() < seq && seq <= d.GetLastSequence() {
+			return d.GetBuild()
+		}
+	}
+	return ""
+}
+
+// appendDecisions appends the parts of more that follow entry after, up to last. It joins
+// neighbours of the same build, and changes no element of more.
+func appendDecisions(to, more []*datanodepb.Decision, after, last uint64) []*datanodepb.Decision {
+	for _, d := range more {
+		part := &datanodepb.Decision{AfterSequence: max(after, d.GetAfterSequence()), LastSequence: min(last, d.GetLastSequence()), Build: d.GetBuild()}
+		if part.GetAfterSequence() >= part.GetLastSequence() {
+			continue
+		}
+		if i := len(to) - 1; i >= 0 && to[i].GetLastSequence() == part.GetAfterSequence() && to[i].GetBuild() == part.GetBuild() {
+			to[i].LastSequence = part.GetLastSequence()
+		} else {
+			to = append(to, part)
+		}
+	}
+	return to
+}
+
+// trimDecisions drops the decisions up to entry seq, but keeps the last minDecisions.
+func trimDecisions(all []*datanodepb.Decision, seq uint64) []*datanodepb.Decision {
+	count := 0
+	for count < len(all)-minDecisions && all[count].GetLastSequence() <= seq {
+		count++
+	}
+	return slices.Delete(all, 0, count)
+}
