@@ -43,11 +43,14 @@ func (m migrateRegionPlanner) plan(p planContext) Decision {
 	return p.rollBackUnknownStep()
 }
 
-// onIneligibleTarget goes back to step CATCH_UP if the new replica has fallen out of sync.
-// Otherwise it falls back to awaitTargetNode.
+// onIneligibleTarget goes back to step CATCH_UP if the new replica has fallen out of sync. It waits
+// for a blocked one, which fetches a snapshot by itself. Otherwise it falls back to awaitTargetNode.
 func (migrateRegionPlanner) onIneligibleTarget(p planContext, reason string) Decision {
 	if target := p.target(); target != nil && !p.view.Lost(target) && !target.InSync {
 		return p.retry(stepCatchUp, "%s: it has left the in-sync set again", reason)
+	}
+	if target := p.target(); target != nil && !p.region.Demoting && p.view.Report(target).Blocked {
+		return waitFor("the new replica to get a snapshot: %s", reason)
 	}
 	return p.awaitTargetNode(reason)
 }

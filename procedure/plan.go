@@ -79,6 +79,8 @@ type Report struct {
 	Unfit bool
 	// Fault explains why the replica can't serve although its node is live, or is "".
 	Fault string
+	// Blocked is true if the node's program can't apply the replica's log. Fault then says why.
+	Blocked bool
 	// Stuck explains why a new replica can't catch up or open. It is "" if the replica still may.
 	Stuck string
 }

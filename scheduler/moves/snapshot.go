@@ -68,7 +68,7 @@ func (s *clusterSnapshot) procedureView(region *storagepb.RegionRecord, leaseOve
 			return procedure.Report{
 				Missing: observed.IsMissing(s.ElectionCondition(region)(r)), Unfit: unfit, Reported: ok, Role: report.Role, Demoted: report.Demoted,
 				LeaderEpoch: report.LeaderEpoch, ConfVersion: report.ConfVersion, LogEpoch: report.LogEpoch, LogSequence: report.LogSequence,
-				BelowWatermark: watermark.IsAbove(region, report), Fault: s.faultOf(region, r),
+				BelowWatermark: watermark.IsAbove(region, report), Fault: s.faultOf(region, r), Blocked: s.IsBlocked(r),
 			}
 		},
 	}

@@ -55,6 +55,8 @@ type moveQueue struct {
 	stalled bool
 	// usedSlots is the number of slots that running subprocedures took at the last attempt.
 	usedSlots int
+	// migrations has the attempts of a drain.
+	migrations migrationBackoff
 }
 
 // recordAttempt records how many regions were planned and how many failed. It doubles the backoff
@@ -151,7 +153,7 @@ func finalStepProposal(r *storagepb.ProcedureRecord, why string) proposal {
 func (d *Loop) moveQueueOf(id uint64) *moveQueue {
 	q := d.moveQueues[id]
 	if q == nil {
-		q = &moveQueue{}
+		q = &moveQueue{migrations: migrationBackoff{}}
 		d.moveQueues[id] = q
 	}
 	return q

@@ -176,6 +176,28 @@ func TestLastUnblockedReplicaKeepsTheRegion(t *testing.T) {
 	})
 }
 
+func TestDrainPausesBetweenCopiesThatCantLead(t *testing.T) {
+	runScenario(t, 2, defaults, func(t *testing.T, c *scenario) {
+		region := c.table("t", 1, 1)[0]
+		leader, _, others := c.roles(region)
+		c.block(region, others[0])
+		id := c.start(drain(leader.id))
+		time.Sleep(20 * time.Minute)
+		ended := c.parts(id)
+		if len(ended) > 12 || !contains(fmt.Sprint(ended), "needs build v1") {
+			t.Errorf("the drain has %d procedures, the last of which is %v", len(ended), ended[len(ended)-1])
+		}
+		if waiting := c.procedure(id).GetWaitingFor(); !contains(waiting, "migrations of region", "metactl procedure list --all") {
+			t.Errorf("the drain waits for %s", waiting)
+		}
+		others[0].restartWith("v1")
+		time.Sleep(10 * time.Minute)
+		if p := c.procedure(id); p.GetState() != done {
+			t.Errorf("the drain is %v", p)
+		}
+	})
+}
+
 func TestAdviceForBlockedReplicas(t *testing.T) {
 	runScenario(t, 0, defaults, func(_ *testing.T, c *scenario) {
 		for range 2 {
