@@ -28,6 +28,7 @@ import (
 	"github.com/metasrv/metasrv/internal/devtools/testwait"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/memnet"
+	"github.com/metasrv/metasrv/server"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -53,9 +54,10 @@ const memberHost, frontendHost = "10.0.0.100", "10.0.0.200"
 // The time and the network are simulated.
 type cluster struct {
 	*Client
-	t     *testing.T
-	net   memnet.Net
-	nodes []*node
+	t      *testing.T
+	net    memnet.Net
+	member *server.Server
+	nodes  []*node
 	// run runs the next datanode that starts.
 	run func(context.Context, Config) error
 }
@@ -116,12 +118,9 @@ func simulateNewCluster(t *testing.T, k kind, test func(t *testing.T, c *cluster
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{t: t}
 		c.run = k(c)
-		cfg := membertest.Config(t, c.net.Host(memberHost), memberHost)
-		cfg.Logger = c.logger()
-		membertest.Start(t, cfg)
-		for id := range metasrv.NodeID(3) {
-			n := &node{id: id + 1, ip: fmt.Sprint("10.0.0.", id+1), dir: t.TempDir()}
-			c.nodes = append(c.nodes, n)
+		c.member = membertest.Start(t, c.memberConfig())
+		for range 3 {
+			c.newNode()
 		}
 		for _, n := range c.nodes {
 			c.start(n)
@@ -261,7 +260,9 @@ func (c *cluster) metric(n *node, name string, labels ...string) (sum int) {
 func (c *cluster) await(p *metasrvpb.Procedure, err error) {
 	c.t.Helper()
 	c.must(err)
-	c.must(c.Metasrv().AwaitProcedure(c.t.Context(), p))
+	ctx, cancel := context.WithTimeout(c.t.Context(), 15*time.Minute)
+	defer cancel()
+	c.must(c.Metasrv().AwaitProcedure(ctx, p))
 }
 
 func (c *cluster) firstRegion(table string) metasrv.RegionID {

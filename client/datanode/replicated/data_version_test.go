@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -131,6 +132,46 @@ func TestNewClusterBeginsWithAHigherDataVersion(t *testing.T) {
 		}
 		c.wantRefused(onlyGated)
 		c.wantCount("2")
+	})
+}
+
+// The backup is from before the upgrade, so only the datanodes know of version 2.
+func TestRestoreDoesNotLowerTheDataVersion(t *testing.T) {
+	suite.Simulation(t)
+	simulateReleases(t, allKinds, lenient, func(t *testing.T, c *releaseCluster) {
+		defer c.keepsReplicas()()
+		c.must(c.write(disputed))
+		backup := c.backUp()
+		c.switchTo(gated, inOrder, c.nodes...)
+		c.wantVersion2(true)
+		c.switchTo(lenient, inOrder, c.nodes[0])
+		c.restore(backup)
+		c.wantVersion2(true)
+		c.wantRefused(gated)
+		c.endQuarantine()
+		c.wantStatus("data version 2")
+		c.switchTo(gated, inOrder, c.nodes[0])
+		c.wantEverywhere(1)
+	})
+}
+
+func TestDrainSkipsANodeThatLacksTheDataVersion(t *testing.T) {
+	suite.Simulation(t)
+	simulateReleases(t, localKinds, gated, func(t *testing.T, c *releaseCluster) {
+		c.wantVersion2(true)
+		c.addNode(lenient)
+		var draining sync.WaitGroup
+		draining.Go(func() { c.drain(c.nodes[0]) })
+		time.Sleep(time.Minute)
+		c.wantStatus("data version 2")
+		if folders := c.replicaFolders(); len(folders) != 3 || strings.HasPrefix(folders[2], c.nodes[3].dir) {
+			t.Errorf("the replicas are %v", folders)
+		}
+		c.switchTo(gated, inOrder, c.nodes[3])
+		draining.Wait()
+		c.kill(c.nodes[0])
+		c.wantEqualReplicas()
+		c.wantRefused(gated)
 	})
 }
 

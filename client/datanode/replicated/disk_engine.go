@@ -95,7 +95,7 @@ func (s *storage) shortenEngineLog() error {
 		return nil
 	}
 	old := s.logs.OldEntries(s.logBytes / 2)
-	free := int64(s.folder.DiskUsage().Free)
+	free := int64(s.diskUsage().Free)
 	var due, unsaved []*replica
 	for _, r := range s.intact() {
 		b := r.backend.(*diskBackend)

@@ -122,8 +122,8 @@ func TestFailoverToAnotherBuildKeepsEachOutcome(t *testing.T) {
 	}
 }
 
-// The strict leader logs a write, and crashes before it records its refusal. So its lenient successor
-// decides.
+// The strict leader logs a write, and crashes before it records its refusal. So its lenient
+// successor decides.
 func TestStatusNamesTheBuildThatHasAppliedAWrite(t *testing.T) {
 	suite.Simulation(t)
 	simulateReleases(t, allKinds, lenient, func(t *testing.T, c *releaseCluster) {

@@ -129,7 +129,7 @@ func (m releaseDiskMachine) Apply(b Batch) error {
 type releaseCluster struct {
 	*sharedCluster
 	kind     string
-	releases [3]release
+	releases [4]release
 }
 
 const memoryKind, diskKind, sharedKind = "memory", "disk", "shared"
@@ -164,7 +164,7 @@ func simulateReleases(t *testing.T, kinds []string, first release, test func(t *
 	t.Parallel()
 	for _, kind := range kinds {
 		t.Run(kind, func(t *testing.T) {
-			c := &releaseCluster{sharedCluster: &sharedCluster{}, kind: kind, releases: [3]release{first, first, first}}
+			c := &releaseCluster{sharedCluster: &sharedCluster{}, kind: kind, releases: [4]release{first, first, first}}
 			simulateNewCluster(t, func(base *cluster) func(context.Context, Config) error {
 				c.cluster = base
 				return c.runNode
@@ -199,6 +199,9 @@ func (c *releaseCluster) switchTo(r release, end func(*node), nodes ...*node) {
 	}
 	time.Sleep(10 * time.Second)
 }
+
+// addNode starts a fourth datanode.
+func (c *releaseCluster) addNode(r release) { c.switchTo(r, func(*node) {}, c.newNode()) }
 
 func inOrder(n *node) { n.stop() }
 

@@ -43,6 +43,8 @@ type storage struct {
 	journal *outcomes.Journal
 	engine  *sharedEngine
 	logger  *slog.Logger
+	// diskUsage measures the folder's file system.
+	diskUsage func() datanode.DiskUsage
 	// logBytes is the size at which the log of an engine is shortened.
 	logBytes int64
 	// dataVersion is the highest one that a replica has stored.
@@ -75,6 +77,7 @@ func (s *service) openStorage(folder *datanode.Folder, logBytes int64) (*storage
 	}
 	s.metrics.damagedFiles.Add(float64(logs.Findings()))
 	st := &storage{folder: folder, logs: logs, logger: s.logger, logBytes: logBytes, replicas: map[sharedlog.ID]*replica{}}
+	st.diskUsage = folder.DiskUsage
 	st.preparedLimit = min(maxPreparedLimit, disk/preparedLimitsPerDisk)
 	st.journal, err = outcomes.Open(outcomes.Config{
 		Path: filepath.Join(folder.Path(), journalFile), MinRewriteBytes: min(maxSegmentBytes, disk/segmentsPerDisk) / 2, Exists: logs.Has, Logger: s.logger,
@@ -237,7 +240,7 @@ func (s *storage) orphans() []sharedlog.ID {
 // watchSpace frees the reserve for an engine that has filled the disk in the background.
 func (s *storage) watchSpace() error {
 	const minFreeBytes = 1 << 20
-	if disk := s.folder.DiskUsage(); disk.Total > 0 && disk.Free < minFreeBytes {
+	if disk := s.diskUsage(); disk.Total > 0 && disk.Free < minFreeBytes {
 		_ = s.folder.ProbeDisk() // the Node reports its error
 	}
 	return nil
@@ -247,7 +250,7 @@ func (s *storage) watchSpace() error {
 // margin covers what an engine buffers.
 func (s *storage) checkRoom(bytes uint64) error {
 	const maxMargin, marginsPerDisk = 1 << 30, 20
-	if disk := s.folder.DiskUsage(); disk.Total > 0 && disk.Free < bytes+min(maxMargin, disk.Total/marginsPerDisk) {
+	if disk := s.diskUsage(); disk.Total > 0 && disk.Free < bytes+min(maxMargin, disk.Total/marginsPerDisk) {
 		return fmt.Errorf("the disk has only %d bytes free, which is too little for a copy", disk.Free)
 	}
 	return nil
