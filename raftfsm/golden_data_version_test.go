@@ -16,7 +16,8 @@ func goldenDataVersions(g *goldenLog) {
 		})
 	}
 	raise := func(version uint32, isStored bool) *storagepb.Command {
-		return cmd(storagepb.CommandKind_COMMAND_KIND_RAISE_DATA_VERSION, &storagepb.RaiseDataVersion{Program: "queue", DataVersion: version, IsStored: isStored})
+		payload := &storagepb.RaiseDataVersion{Program: "queue", DataVersion: version, IsStored: isStored}
+		return cmd(storagepb.CommandKind_COMMAND_KIND_RAISE_DATA_VERSION, payload)
 	}
 	hold := func(version uint32, release bool) *storagepb.Command {
 		return cmd(storagepb.CommandKind_COMMAND_KIND_HOLD_DATA_VERSION, &storagepb.HoldDataVersion{Program: "queue", DataVersion: version, Release: release})

@@ -15,7 +15,8 @@ const KindUnsupportedDataVersion = "unsupported_data_version"
 // cohort. build is a build that supports the version, or "". otherNodeCount is the number of other
 // such datanodes.
 func NodeLacksDataVersion(node metasrv.NodeID, supported *metasrvpb.DataVersionRange, version uint32, build string, otherNodeCount int) Problem {
-	text := fmt.Sprintf("node %d gets no replicas, because its program supports only data %s, and its cohort uses version %d", node, supported.Phrase(), version)
+	text := fmt.Sprintf("node %d gets no replicas, because its program supports only data %s, and its cohort uses version %d",
+		node, supported.Phrase(), version)
 	if otherNodeCount > 0 {
 		text += ". A data version is missing on " + plural.Count(uint64(otherNodeCount), "more node")
 	}

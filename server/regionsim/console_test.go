@@ -56,6 +56,13 @@ func TestConsoleAfterARestoreAndAFailure(t *testing.T) {
 	})
 }
 
+func TestConsoleShowsTheProgramOfANode(t *testing.T) {
+	runScenario(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
+		n := c.join(supporting(1, 3))
+		c.awaitPage(fmt.Sprint("nodes/", n.id), "<dt>Build<dd>v3", "<dt>Data versions<dd>1 to 3")
+	})
+}
+
 func TestRankingsAndHeatMapsShowTheWrites(t *testing.T) {
 	suite.Simulation(t)
 	runScenario(t, 0, noRepairs, func(t *testing.T, c *scenario) {

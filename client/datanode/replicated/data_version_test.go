@@ -55,7 +55,8 @@ func TestHoldKeepsTheWayBackOpen(t *testing.T) {
 	simulateReleases(t, allKinds, lenient, func(t *testing.T, c *releaseCluster) {
 		versions, err := c.Metasrv().Cluster().GetDataVersions(t.Context(), &metasrvpb.GetDataVersionsRequest{})
 		c.must(err)
-		_, err = c.Metasrv().Cluster().HoldDataVersion(t.Context(), &metasrvpb.HoldDataVersionRequest{SharedStoreId: versions.GetCohorts()[0].GetSharedStoreId()})
+		hold := &metasrvpb.HoldDataVersionRequest{SharedStoreId: versions.GetCohorts()[0].GetSharedStoreId()}
+		_, err = c.Metasrv().Cluster().HoldDataVersion(t.Context(), hold)
 		c.must(err)
 		c.switchTo(gated, inOrder, c.nodes...)
 		c.wantVersion2(false)
@@ -97,7 +98,8 @@ func TestProgramThatIsTooOldKeepsItsFiles(t *testing.T) {
 				c.count(2, nil)
 				c.wantStatus("data version 2")
 				time.Sleep(15 * time.Minute)
-				if identity, err := os.ReadFile(filepath.Join(old.dir, "node.json")); !strings.Contains(strings.ReplaceAll(string(identity), " ", ""), `"format":4`) {
+				identity, err := os.ReadFile(filepath.Join(old.dir, "node.json"))
+				if !strings.Contains(strings.ReplaceAll(string(identity), " ", ""), `"format":4`) {
 					t.Errorf("release 0.4.0 can open the folder: %s, %v", identity, err)
 				}
 				c.switchTo(gated, inOrder, old)
@@ -193,7 +195,8 @@ func TestRangeOfDataVersionsIsChecked(t *testing.T) {
 		cfg.Dir = t.TempDir()
 		cfg.Addr = "127.0.0.1:1"
 		cfg.DataVersions = versions
-		if err := runnerOf(func(datanode.ReplicaInfo) counters { return counters{} })(context.Background(), cfg); !strings.Contains(err.Error(), "DataVersions") {
+		err := runnerOf(func(datanode.ReplicaInfo) counters { return counters{} })(context.Background(), cfg)
+		if !strings.Contains(err.Error(), "DataVersions") {
 			t.Errorf("%+v: %v", versions, err)
 		}
 	}

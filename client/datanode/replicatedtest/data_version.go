@@ -23,7 +23,8 @@ func (c *Cluster) HoldDataVersion() {
 func (c *Cluster) ReleaseDataVersion() {
 	c.t.Helper()
 	c.do("release the data version", c.forEachCohort(func(ctx context.Context, cohort *metasrvpb.Cohort) error {
-		_, err := c.admin().ReleaseDataVersion(ctx, &metasrvpb.ReleaseDataVersionRequest{SharedStoreId: cohort.GetSharedStoreId(), Program: cohort.GetProgram()})
+		request := &metasrvpb.ReleaseDataVersionRequest{SharedStoreId: cohort.GetSharedStoreId(), Program: cohort.GetProgram()}
+		_, err := c.admin().ReleaseDataVersion(ctx, request)
 		return err
 	}))
 }

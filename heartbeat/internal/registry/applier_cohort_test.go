@@ -29,7 +29,8 @@ func TestCohortCommands(t *testing.T) {
 	}
 	var (
 		oldNode      = register(2, &metasrvpb.NodeInfo{})
-		drain        = step{storagepb.CommandKind_COMMAND_KIND_SET_NODE_STATE, &storagepb.SetNodeState{NodeId: 2, Drain: metasrvpb.NodeDrain_NODE_DRAIN_DRAINED}}
+		drained      = &storagepb.SetNodeState{NodeId: 2, Drain: metasrvpb.NodeDrain_NODE_DRAIN_DRAINED}
+		drain        = step{storagepb.CommandKind_COMMAND_KIND_SET_NODE_STATE, drained}
 		to2          = raise(&storagepb.RaiseDataVersion{DataVersion: 2})
 		to3          = raise(&storagepb.RaiseDataVersion{DataVersion: 3})
 		withoutNode2 = raise(&storagepb.RaiseDataVersion{DataVersion: 2, DrainedNodeIds: []uint64{2}})

@@ -107,8 +107,8 @@ func CheckDataVersion(v state.View, id metasrv.NodeID) error {
 	}
 	supported := record.GetInfo().GetDataVersions()
 	if version := DataVersion(v, CohortOf(record.GetInfo())); !supported.Contains(version) {
-		return metasrv.ErrNodeLacksAbility.With("datanode %d at %s gets no replicas, because its program supports only data %s, and its cohort uses version %d. "+
-			"See: metactl data-version show", id, record.GetPeer().GetAddr(), supported.Phrase(), version)
+		return metasrv.ErrNodeLacksAbility.With("datanode %d at %s gets no replicas, because its program supports only data %s, "+
+			"and its cohort uses version %d. See: metactl data-version show", id, record.GetPeer().GetAddr(), supported.Phrase(), version)
 	}
 	return nil
 }

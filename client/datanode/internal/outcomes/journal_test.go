@@ -108,7 +108,8 @@ func TestJournalAgainstAModel(t *testing.T) {
 			refused := rapid.SliceOfDistinct(rapid.Uint64Range(after+1, last), rapid.ID).Draw(t, "refused")
 			o, position := outcomesOf(after, last, slices.Sorted(slices.Values(refused))...)
 			if build := rapid.SampledFrom([]string{"", "v1", "v2"}).Draw(t, "build"); build != "" {
-				o.Decisions = []*datanodepb.Decision{{AfterSequence: rapid.Uint64Range(after, last-1).Draw(t, "decidedAfter"), LastSequence: last, Build: build}}
+				decidedAfter := rapid.Uint64Range(after, last-1).Draw(t, "decidedAfter")
+				o.Decisions = []*datanodepb.Decision{{AfterSequence: decidedAfter, LastSequence: last, Build: build}}
 			}
 			return o, position
 		}
