@@ -83,6 +83,9 @@ func (d *Loop) defectOf(obs *clusterSnapshot, region *storagepb.RegionRecord, r 
 		f.reason, f.dueIn = fault.String(), max(0, d.repairDelay()-d.faultDuration(fault))
 		f.damaged = f.dueIn == 0 && fault.Cause == nodehealth.StorageFails && fault.Replica != 0 && !r.InSync
 	}
+	if r.ReplicaId == region.LeaderReplicaId {
+		f.dueIn = max(f.dueIn, d.blockedTargets.Wait(metasrv.RegionID(region.RegionId), obs.Now))
+	}
 	if !r.InSync && obs.usesRegionLeases(observed.LeaderNode(region)) {
 		if stuck := d.stuckReason(obs, region, r, false); stuck != "" {
 			_, reported := d.Tracker.Region(node, metasrv.RegionID(region.RegionId), metasrv.ReplicaID(r.ReplicaId))

@@ -51,6 +51,8 @@ type Loop struct {
 	arrivals        arrivalLog
 	catchUps        catchUpTracker
 	damages         repair.DamageBackoff
+	// blockedTargets counts the new replicas that were given up while they were blocked.
+	blockedTargets repair.DamageBackoff
 	// pollInterval is the pause after a round in which no procedure could go on.
 	pollInterval time.Duration
 	// sealing is true while clients wait for the switch of a split, a merge or a truncation.
@@ -74,7 +76,7 @@ type backoff struct {
 // New returns the procedure loop for term t.
 func New(t *control.Term) *Loop {
 	return &Loop{
-		pollInterval: activePollInterval, damages: repair.DamageBackoff{},
+		pollInterval: activePollInterval, damages: repair.DamageBackoff{}, blockedTargets: repair.DamageBackoff{},
 		Term: t, withheldLeases: map[uint64]withheldLease{}, backoffs: map[uint64]backoff{}, moveQueues: map[uint64]*moveQueue{}, catchUps: catchUpTracker{},
 		copyLimiter: copyLimiter{budgetLock: make(chan struct{}, 1)}, truncations: truncations{callers: map[uint64]*truncationCaller{}},
 		arrivals: arrivalLog{seenAt: map[arrival]time.Time{}}, drainChecks: drainChecks{byNode: map[metasrv.NodeID]drainCheck{}},
@@ -228,6 +230,7 @@ func (d *Loop) pruneEndedProcedures(running map[uint64]bool) {
 		}
 	}
 	ended := func(id uint64) bool { return !running[id] }
+	d.blockedTargets.Prune(time.Now())
 	maps.DeleteFunc(d.backoffs, func(id uint64, _ backoff) bool { return ended(id) })
 	maps.DeleteFunc(d.moveQueues, func(id uint64, _ *moveQueue) bool { return ended(id) })
 	d.waitReasons.Range(func(id, _ any) bool {

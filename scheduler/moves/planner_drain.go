@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router"
@@ -69,19 +68,14 @@ func (drainPlanner) nextSubprocedure(d *Loop, obs *clusterSnapshot, spec *storag
 	if err := obs.checkCopySource(region); err != nil && obs.SharedStore(region) == 0 {
 		return nil, 0, err
 	}
-	migrations := d.moveQueueOf(procedure.OfNode(obs.View, metasrv.NodeID(spec.NodeId))).migrations
-	if err := migrations.checkDue(metasrv.RegionID(region.RegionId), obs.Now); err != nil {
+	if err := d.checkMoveIsDue(obs, region, source); err != nil {
 		return nil, 0, err
 	}
 	to, err := d.reserveTargetNode(obs, region, spec.NodeId, nil)
-	if err != nil {
-		return nil, 0, err
-	}
-	migrations.recordStart(metasrv.RegionID(region.RegionId))
 	return &storagepb.ProcedureSpec{
 		Kind:     metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION,
 		RegionId: region.RegionId, NodeId: spec.NodeId, ReplicaId: source.ReplicaId, TargetNodeId: to,
-	}, 0, nil
+	}, 0, err
 }
 
 // lastCopyWait describes the last copies of rows that may be on the node of a drain, or returns "".

@@ -18,6 +18,7 @@ func (regionPlanner) plan(d *Loop, obs *clusterSnapshot, r *storagepb.ProcedureR
 	if err != nil {
 		return nil, err
 	}
+	d.recordBlockedTarget(obs, r, region)
 	v := obs.procedureView(region, d.withholdLeaseForTransfer(r, region))
 	report := v.Report
 	v.Report = func(replica *storagepb.ReplicaRecord) procedure.Report {

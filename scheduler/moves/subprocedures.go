@@ -55,8 +55,6 @@ type moveQueue struct {
 	stalled bool
 	// usedSlots is the number of slots that running subprocedures took at the last attempt.
 	usedSlots int
-	// migrations has the attempts of a drain.
-	migrations migrationBackoff
 }
 
 // recordAttempt records how many regions were planned and how many failed. It doubles the backoff
@@ -153,7 +151,7 @@ func finalStepProposal(r *storagepb.ProcedureRecord, why string) proposal {
 func (d *Loop) moveQueueOf(id uint64) *moveQueue {
 	q := d.moveQueues[id]
 	if q == nil {
-		q = &moveQueue{migrations: migrationBackoff{}}
+		q = &moveQueue{}
 		d.moveQueues[id] = q
 	}
 	return q

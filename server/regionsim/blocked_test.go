@@ -187,13 +187,26 @@ func TestDrainPausesBetweenCopiesThatCantLead(t *testing.T) {
 		if len(ended) > 12 || !contains(fmt.Sprint(ended), "needs build v1") {
 			t.Errorf("the drain has %d procedures, the last of which is %v", len(ended), ended[len(ended)-1])
 		}
-		if waiting := c.procedure(id).GetWaitingFor(); !contains(waiting, "migrations of region", "metactl procedure list --all") {
+		if waiting := c.procedure(id).GetWaitingFor(); !contains(waiting, "were blocked", "metactl procedure list --all") {
 			t.Errorf("the drain waits for %s", waiting)
 		}
 		others[0].restartWith("v1")
-		time.Sleep(10 * time.Minute)
+		time.Sleep(16 * time.Minute)
 		if p := c.procedure(id); p.GetState() != done {
 			t.Errorf("the drain is %v", p)
+		}
+	})
+}
+
+func TestRepairPausesBetweenCopiesThatCantLead(t *testing.T) {
+	runScenario(t, 3, repairing, func(t *testing.T, c *scenario) {
+		region := c.table("t", 1, 2)[0]
+		leader, followers, others := c.roles(region)
+		c.block(region, followers[0], others[0])
+		leader.suffer(diskIsSlow, 0)
+		time.Sleep(20 * time.Minute)
+		if all := c.procedures(&metasrvpb.ListProceduresRequest{Ended: true}); len(all) < 2 || len(all) > 8 {
+			t.Errorf("the repair has taken %d procedures", len(all))
 		}
 	})
 }
