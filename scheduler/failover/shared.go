@@ -54,16 +54,18 @@ func (p *planner) chooseOwner(region *storagepb.RegionRecord, among []metasrv.No
 // for now. An opening has no time limit, because the next owner would need as long. After repeated
 // failures, the next attempt is delayed.
 func (f *Loop) awaitsOwner(p *planner, region *storagepb.RegionRecord, owner *storagepb.ReplicaRecord) bool {
-	if p.IsBlocked(owner) && !p.HasStorageChanged(owner) {
+	id := metasrv.RegionID(region.GetRegionId())
+	replica := metasrv.ReplicaID(owner.GetReplicaId())
+	if p.IsBlocked(owner) && !p.HasStorageChanged(owner) { // each attempt reads the whole region
+		f.failedOpenings.Record(id, replica, p.Now)
 		canMove := !p.halted && len(p.FittingOwners(region)) > 0
-		return !canMove && p.Absent[metasrv.ReplicaID(owner.GetReplicaId())].For < reopenDelay
+		return !canMove && (p.Absent[replica].For < reopenDelay || f.failedOpenings.Wait(id, p.Now) > 0)
 	}
 	if p.IsOpening(owner) || p.HasStorageChanged(owner) {
 		return p.IsOpening(owner)
 	}
-	id := metasrv.RegionID(region.GetRegionId())
-	f.failedOpenings.Record(id, metasrv.ReplicaID(owner.GetReplicaId()), p.Now)
-	return f.failedOpenings.Wait(id, p.Now) > 0 && p.Absent[metasrv.ReplicaID(owner.GetReplicaId())].For < reopenDelay
+	f.failedOpenings.Record(id, replica, p.Now)
+	return f.failedOpenings.Wait(id, p.Now) > 0 && p.Absent[replica].For < reopenDelay
 }
 
 // absentSharedRegions returns the shared regions that their running nodes have not opened.

@@ -108,6 +108,10 @@ func TestBlockedSharedRegionWaitsForAFittingBuild(t *testing.T) {
 		if g.routedEpoch() > before+1 {
 			t.Errorf("the region is opened again every 30 s, but was reassigned %d times in 50 s", g.routedEpoch()-before)
 		}
+		time.Sleep(20 * time.Minute)
+		if g.routedEpoch() > before+8 {
+			t.Errorf("the region was reassigned %d times in 21 minutes", g.routedEpoch()-before)
+		}
 		owner := g.node()
 		owner.kill()
 		for range 20 { // the region fails over, and fails again
