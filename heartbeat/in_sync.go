@@ -25,10 +25,7 @@ func (s *Session) proposeInSyncChanges(ctx context.Context, changes []*metasrvpb
 		return nil, nil
 	}
 	changes = slices.DeleteFunc(changes, s.isBeingReplaced)
-	// A blocked leader acknowledges no writes, so its followers stay complete and may replace it.
-	changes = slices.DeleteFunc(changes, func(c *metasrvpb.InSyncChange) bool {
-		return s.cfg.Tracker.IsBlocked(s.NodeID(), metasrv.ReplicaID(c.GetReplicaId()))
-	})
+	changes = s.withoutRemovalsByBlockedLeaders(changes)
 	if len(changes) == 0 || s.cfg.Tracker.suspects.AwaitsVerdict(s.NodeID(), time.Now()) {
 		return nil, nil
 	}
@@ -62,6 +59,28 @@ func (s *Session) proposeInSyncChanges(ctx context.Context, changes []*metasrvpb
 		return nil, nil
 	}
 	return inSyncResults(changes, result.GetResults()), nil
+}
+
+// withoutRemovalsByBlockedLeaders drops the changes by which a blocked leader takes a follower out
+// of the in-sync set. It acknowledges no writes, so its followers stay complete and may replace it.
+func (s *Session) withoutRemovalsByBlockedLeaders(changes []*metasrvpb.InSyncChange) []*metasrvpb.InSyncChange {
+	asked := map[metasrv.RegionID][]uint64{}
+	tables := map[metasrv.TableID]bool{}
+	for _, c := range changes {
+		if region := metasrv.RegionID(c.GetRegionId()); s.cfg.Tracker.IsBlocked(s.NodeID(), metasrv.ReplicaID(c.GetReplicaId())) {
+			asked[region] = c.GetInSyncReplicaIds()
+			tables[region.Table()] = true
+		}
+	}
+	removes := map[metasrv.RegionID]bool{}
+	for table := range tables {
+		_ = s.cfg.Dispatcher.rules.PlacementsOf(s.cfg.Viewer.View(), table, func(p Placement) { // the command finds an unreadable route too
+			if set, ok := asked[p.Report.Region]; ok && !p.OutOfSync && !slices.Contains(set, uint64(p.Report.Replica)) {
+				removes[p.Report.Region] = true
+			}
+		})
+	}
+	return slices.DeleteFunc(changes, func(c *metasrvpb.InSyncChange) bool { return removes[metasrv.RegionID(c.GetRegionId())] })
 }
 
 func inSyncResults(changes []*metasrvpb.InSyncChange, results []*storagepb.RegionChangeResult) []*metasrvpb.InSyncResult {
