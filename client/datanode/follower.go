@@ -48,6 +48,8 @@ type Follower struct {
 	ackedAt                         time.Time
 	// A probe is a CatchUp that is wanted although nothing is missing. These fields count them.
 	probesWanted, probesSent, probesAnswered uint64
+	// joinProbe is the probe to which it must have responded before it joins the in-sync set.
+	joinProbe uint64
 	// err is the error of the last CatchUp. nodeSilent is true if the follower's node has long sent
 	// no Ack for any region.
 	err        error

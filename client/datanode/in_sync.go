@@ -135,6 +135,16 @@ func (f *Follower) mayJoin() bool {
 	return stable && !f.excluded && f.stalledFor < rejoinDelay && (f.caughtUp() || f.matchKnown && f.keepsUp)
 }
 
+// probeBeforeJoins keeps the followers that are not required out of the in-sync set, until they
+// have responded to a CatchUp that begins after the call. l.mu is held.
+func (l *leadership) probeBeforeJoins() {
+	for _, f := range l.followers {
+		if !f.required() {
+			f.joinProbe = f.probe()
+		}
+	}
+}
+
 // planInSyncChange returns the change to ask for, or nil. Writes wait for joining followers from
 // now on, so these have every acknowledged write when metasrv commits the change.
 func (l *leadership) planInSyncChange(mayShrink bool, joins *int) *metasrvpb.InSyncChange {
@@ -164,7 +174,7 @@ func (l *leadership) planInSyncChange(mayShrink bool, joins *int) *metasrvpb.InS
 			f.probe() // in an idle region, it may have died unnoticed
 		default:
 			// In a busy region, it catches up only once writes wait for it.
-			if f.joining, *joins = true, *joins-1; f.caughtUp() {
+			if f.joining, *joins = true, *joins-1; f.caughtUp() && f.probesAnswered >= f.joinProbe {
 				set, changes = append(set, f.id), true
 			}
 		}

@@ -116,6 +116,18 @@ func TestJoining(t *testing.T) {
 	}
 }
 
+// The follower has the log, but the leader wants to tell it more, such as the outcome of a write.
+func TestFollowerJoinsOnlyAfterAProbeThatWasNotAwaited(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.promote(configWith(2, 1, &metasrvpb.ReplicaConfig{ReplicaId: 2, Learner: true}))
+		w.locked(func() { w.latency = 3 * monitorInterval / 2 })
+		n := &Node[Replica]{manager: w.m}
+		w.want("the wait for the required followers", n.AwaitFollowers(t.Context(), testRegion), nil)
+		w.wantAsked(monitorInterval+time.Millisecond, "[]")
+		w.wantAsked(time.Second, "[[1 2]]")
+	})
+}
+
 // metasrv may commit the join, so writes must go on waiting for the follower.
 func TestLateResultDoesNotCancelTheNextJoin(t *testing.T) {
 	simulate(t, func(w *world) {

@@ -117,14 +117,18 @@ func (n *Node[R]) ProbeFollowers(ctx context.Context, region metasrv.RegionID) (
 }
 
 // AwaitFollowers waits until each required follower of a region has the log, and has responded to
-// one more CatchUp. It returns ErrFollowerFailed if one fails or takes a second.
+// one more CatchUp. It returns ErrFollowerFailed if one fails or takes a second. The other
+// followers must respond to one more CatchUp before they join the in-sync set.
 func (n *Node[R]) AwaitFollowers(ctx context.Context, region metasrv.RegionID) error {
 	l, hasLog, err := n.leadershipWithLog(region)
 	if err != nil {
 		return err
 	}
 	responded := newProbes()
-	return l.await(ctx, confirmTimeout, func(f *Follower) bool { return responded(f) && hasLog(f) }, func(client.LeaseStatus) error { return nil })
+	return l.await(ctx, confirmTimeout, func(f *Follower) bool { return responded(f) && hasLog(f) }, func(client.LeaseStatus) error {
+		l.probeBeforeJoins()
+		return nil
+	})
 }
 
 // leadershipWithLog returns the leadership of a region, and a function that reports whether a
