@@ -88,8 +88,7 @@ func awaitHandover(ctx context.Context, ready <-chan struct{}) {
 }
 
 // saveForNextOwner records the last outcomes. It also stores a checkpoint if the datanode stops, or
-// if that is cheap and the next owner may be unable to apply the log. It signals ready when that
-// owner may go on.
+// if the next owner may be unable to apply the log. It signals ready when that owner may go on.
 func (r *sharedRegion) saveForNextOwner(ready chan<- struct{}) {
 	defer signal(ready)
 	ctx := r.storing
@@ -109,7 +108,7 @@ func (r *sharedRegion) saveForNextOwner(ready chan<- struct{}) {
 	if !awaited {
 		signal(ready)
 	}
-	if err == nil && unsaved && (stopping || awaited) {
+	if err == nil && unsaved && (stopping || mayBeNeeded) {
 		if err = r.checkpoint(ctx); err == nil {
 			signal(ready)
 			_ = r.log.Collect(ctx) // the next collection deletes the rest
