@@ -56,7 +56,7 @@ func (r *replica) CatchUp(ctx context.Context, f *datanode.Follower) (ack *datan
 	for range maxSearchSteps {
 		resp, err := s.sendEntries(ctx, after)
 		if after = resp.GetRetrySequence(); errors.Is(err, sharedlog.ErrNotInLog) || resp.GetNeedsSnapshot() {
-			after, err = s.sendSnapshot(ctx)
+			after, err = s.sendSnapshotWhenDue(ctx)
 			s.known.recorded = 0
 		}
 		if err != nil || resp.GetAck() != nil {
@@ -159,11 +159,20 @@ func sendInstall(stream datanodepb.Replication_InstallClient, request *datanodep
 	return cmp.Or(err, io.ErrClosedPipe)
 }
 
-// sendSnapshot sends the state, and returns its last entry.
-func (s *sender) sendSnapshot(ctx context.Context) (seq uint64, err error) {
-	if err := s.checkSnapshotIsUsable(); err != nil {
+// sendSnapshotWhenDue is sendSnapshot, with pauses for a follower that can't install snapshots.
+func (s *sender) sendSnapshotWhenDue(ctx context.Context) (seq uint64, err error) {
+	node := s.Peer.GetId()
+	if err := cmp.Or(s.checkSnapshotIsUsable(), s.r.followers.checkSnapshotIsDue(node)); err != nil {
 		return 0, err
 	}
+	began := time.Now()
+	seq, err = s.sendSnapshot(ctx)
+	s.r.followers.noteSnapshot(node, time.Since(began), err)
+	return seq, err
+}
+
+// sendSnapshot sends the state, and returns its last entry.
+func (s *sender) sendSnapshot(ctx context.Context) (seq uint64, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stalled := time.AfterFunc(sendTimeout, cancel)
@@ -195,7 +204,7 @@ func (s *sender) sendSnapshot(ctx context.Context) (seq uint64, err error) {
 // checkSnapshotIsUsable returns an error if the state is wrong, or has a data version that the
 // follower is known to lack.
 func (s *sender) checkSnapshotIsUsable() error {
-	if b := s.r.blocked.Load(); b != nil && (b.inconsistent || b.seq == 0) {
+	if b := s.r.blocked.Load(); b != nil && (b.NeedsSnapshot || b.seq == 0) {
 		return s.r.checkNotBlocked()
 	}
 	if s.known.versions == nil {
