@@ -133,6 +133,8 @@ type memoryBackend struct {
 	newMachine func(datanode.ReplicaInfo) StateMachine
 	// A snapshot is due once logBytes exceeds minLogBytes and fileBytes. The turn guards them.
 	logBytes, minLogBytes, fileBytes int64
+	// author is the build that has saved the snapshot file. The turn guards it.
+	author string
 }
 
 func (b *memoryBackend) emptyMachine(info datanode.ReplicaInfo) memoryMachine {
@@ -152,8 +154,9 @@ func (b *memoryBackend) load() (header *datanodepb.SnapshotHeader, err error) {
 	if err := b.close(); err != nil {
 		return nil, err
 	}
-	if b.memoryMachine, header, err = b.restore(b.r.path(snapshotFile), b.r.info); err == nil || asBlockage(err) != nil {
+	if b.memoryMachine, header, err = b.restoreOrFallBack(); err == nil || asBlockage(err) != nil {
 		b.r.setProgress(progressOf(header))
+		b.author = header.GetBuild()
 		b.measureFile()
 	}
 	return header, err
@@ -238,12 +241,16 @@ func (b *memoryBackend) save() error {
 		return cmp.Or(b.r.checkNotBlocked(), error(errClosed))
 	}
 	b.logBytes = 0
+	if err := b.keepFallback(); err != nil {
+		return err
+	}
 	if err := b.r.saveSnapshot(b.describe(b.r.current.Load().header()), b.writeTo); errors.Is(err, ErrEngineFailed) {
 		return b.r.fail(err)
 	} else if err != nil {
 		return err
 	}
 	b.r.checkpointSeq.Store(b.r.applied().Seq)
+	b.author = b.r.s.build.name
 	b.measureFile()
 	return nil
 }
@@ -291,14 +298,21 @@ func (b *memoryBackend) readSnapshot(from io.Reader, install installer) error {
 			if err := b.r.s.storage.noteDataVersion(stateVersionOf(header)); err != nil {
 				return err
 			}
-			return install(positionOf(header), func() (err error) {
-				if err = b.r.replaceSnapshot(path); err == nil {
-					_, err = b.load()
-				}
-				return err
-			})
+			return install(positionOf(header), func() error { return b.replaceBy(path) })
 		})
 	})
+}
+
+// replaceBy makes the snapshot of a peer the state. The earlier states may be wrong.
+func (b *memoryBackend) replaceBy(path string) error {
+	if err := os.RemoveAll(b.r.path(fallbackFile)); err != nil {
+		return err
+	}
+	if err := b.r.replaceSnapshot(path); err != nil {
+		return err
+	}
+	_, err := b.load()
+	return err
 }
 
 func (b *memoryBackend) saveState(dir string, _ func(string, []byte) error) (seq uint64, err error) {
