@@ -52,12 +52,16 @@ type BlockedError struct {
 	NeededDataVersion uint32
 	// NeededBuild is the build that has applied the write, or may have, if it is known.
 	NeededBuild string
-	Cause       string
+	// NeedsSnapshot is true if the state has a wrong outcome. Only a snapshot ends that.
+	NeedsSnapshot bool
+	Cause         string
 }
 
 // Error returns the cause, and what the region needs.
 func (e *BlockedError) Error() string {
 	switch {
+	case e.NeedsSnapshot:
+		return e.Cause + "; it needs a snapshot from another replica"
 	case e.NeededDataVersion != 0:
 		return fmt.Sprintf("%s; it needs a build that supports data version %d", e.Cause, e.NeededDataVersion)
 	case e.NeededBuild != "":
@@ -70,6 +74,7 @@ func (e *BlockedError) Error() string {
 func (e *BlockedError) AddTo(report *metasrvpb.ProgramReport, region metasrv.RegionID, replica metasrv.ReplicaID) {
 	blocked := &metasrvpb.BlockedReplica{
 		RegionId: uint64(region), ReplicaId: uint64(replica), NeededDataVersion: e.NeededDataVersion, NeededBuild: e.NeededBuild,
+		NeedsSnapshot: e.NeedsSnapshot,
 	}
 	if len(report.Blocked) < maxDamageTexts {
 		blocked.Cause = errorText(errors.New(e.Cause))

@@ -35,11 +35,15 @@ func ReplicasBlocked(all []nodehealth.Blocked) Problem {
 // RegionsBlocked describes regions that serve no request until a node runs another program.
 func RegionsBlocked(all []nodehealth.BlockedRegion) Problem {
 	first := all[0]
+	advice := first.Remedy()
+	if !first.NeedsSnapshot {
+		advice = "No rows are lost. " + advice
+	}
 	others := alsoAffected(all[1:], func(b nodehealth.BlockedRegion) string { return "region " + b.Region.String() })
 	return degraded("blocked_regions", "region %s is blocked and serves no request, because %s%s", first.Region, first.Reason(), others).
 		suchAs(nodeSubject(first.Node), regionSubject(first.Region)).
 		AsOutage().
-		advise("No rows are lost. "+first.Remedy()).
+		advise(advice).
 		run("To wait for the region", cmdAwaitCatchUp).
 		withList(len(all))
 }

@@ -42,6 +42,8 @@ type Blocked struct {
 	NeededVersion uint32
 	NeededBuild   string
 	Cause         string
+	// NeedsSnapshot is true if the state is wrong, so that no program helps.
+	NeedsSnapshot bool
 }
 
 // BlockedReplicas has the blocked replicas of one node. It is never modified.
@@ -62,7 +64,7 @@ func (p Program) BlockedIn(node metasrv.NodeID, report *metasrvpb.ProgramReport)
 		}
 		b := Blocked{
 			Party:   Party{Node: node, Region: metasrv.RegionID(r.GetRegionId()), Replica: metasrv.ReplicaID(r.GetReplicaId())},
-			Program: p, NeededVersion: r.GetNeededDataVersion(), NeededBuild: builds[r.GetNeededBuild()],
+			Program: p, NeededVersion: r.GetNeededDataVersion(), NeededBuild: builds[r.GetNeededBuild()], NeedsSnapshot: r.GetNeedsSnapshot(),
 		}
 		if r.GetCause() != "" && causes < MaxEntries {
 			b.Cause = Printable(r.GetCause())
@@ -103,6 +105,9 @@ func (b Blocked) reasonOf(node string) string {
 	if b.IsLocal() {
 		text = fmt.Sprintf("%s can't apply a write that its own build %s has applied, so its settings differ or it has a local fault", node, b.Build)
 	}
+	if b.NeedsSnapshot {
+		text += ", and its state needs a snapshot from another replica"
+	}
 	if b.Cause != "" {
 		text += " (" + b.Cause + ")"
 	}
@@ -140,8 +145,8 @@ func DescribeBlocked(all []Blocked) (clauses []string) {
 type BlockedRegion struct {
 	// Blocked is one of its replicas.
 	Blocked
-	// Nodes has the nodes of its in-sync replicas that need no other program, unless the region is
-	// in SharedStore.
+	// Nodes has the nodes of its in-sync replicas that need neither another program nor a
+	// snapshot, unless the region is in SharedStore.
 	Nodes       []metasrv.NodeID
 	SharedStore metasrv.StoreID
 }
@@ -149,12 +154,18 @@ type BlockedRegion struct {
 // Remedy tells an operator what makes the region serve again. It has no final period.
 func (r BlockedRegion) Remedy() string {
 	const stop = "Stop that node with SIGTERM, which saves the state. The region waits until the node is back, so expect a no from ok-to-stop"
-	if r.IsLocal() {
+	where := "node " + strings.ReplaceAll(strings.Trim(fmt.Sprint(r.Nodes), "[]"), " ", " or ")
+	switch {
+	case r.NeedsSnapshot && len(r.Nodes) == 0:
+		return "No in-sync replica can send a snapshot. To go on with the state of the region leader, create the file ACCEPT-LOSS " +
+			"in its replica's folder, and restart its node. Acknowledged writes may be lost"
+	case r.NeedsSnapshot:
+		return fmt.Sprintf("Start %s, with the build and the settings that it ran last. It can send the snapshot", where)
+	case r.IsLocal():
 		return fmt.Sprintf("Restart node %d with its earlier flags and environment, and wait until the region serves. %s", r.Node, stop)
 	}
-	where := fmt.Sprintf("a datanode of shared store %d", r.SharedStore)
-	if r.SharedStore == 0 {
-		where = "node " + strings.ReplaceAll(strings.Trim(fmt.Sprint(r.Nodes), "[]"), " ", " or ")
+	if r.SharedStore != 0 {
+		where = fmt.Sprintf("a datanode of shared store %d that takes regions", r.SharedStore)
 	}
 	text := fmt.Sprintf("Run %s on %s", r.Need(), where)
 	if r.IsTooOld() { // no upgrade is left to repeat

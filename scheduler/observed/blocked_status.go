@@ -29,19 +29,28 @@ func (c *Cluster) blockedRegion(region *storagepb.RegionRecord) (found nodehealt
 		return found, false
 	}
 	for _, r := range region.Replicas {
-		if b, blocked := c.blockOf(r); blocked && r.InSync && found.Cause == "" {
+		if b, blocked := c.blockOf(r); blocked && r.InSync && explainsBetter(b, found.Blocked) {
 			found.Blocked = b
 		}
 	}
 	for _, r := range region.Replicas {
 		b, blocked := c.blockOf(r)
-		needsAnother := blocked && b.Need() != found.Need()
+		needsAnother := blocked && (b.NeedsSnapshot || b.Need() != found.Need())
 		if r.InSync && !c.Condition(r).Gone() && !needsAnother {
 			found.Nodes = append(found.Nodes, metasrv.NodeID(r.NodeId))
 		}
 	}
 	slices.Sort(found.Nodes)
 	return found, true
+}
+
+// explainsBetter prefers a replica that a program can unblock, and then one with a cause. other may
+// be the zero value.
+func explainsBetter(b, other nodehealth.Blocked) bool {
+	if other.Node != 0 && b.NeedsSnapshot != other.NeedsSnapshot {
+		return other.NeedsSnapshot
+	}
+	return other.Cause == ""
 }
 
 // regionsWithBlockedReplicas returns the regions that blocked replicas or openings may concern,

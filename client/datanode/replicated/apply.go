@@ -129,7 +129,7 @@ func (r *replica) applyBatch() ([]*datanodepb.Entry, error) {
 		return nil, r.fail(err) // before a query sees the state
 	}
 	if blocked != nil && blocked.NeededDataVersion == 0 && r.backend.keepPosition(r.progress.applied) != nil {
-		blocked.inconsistent = true
+		blocked.NeedsSnapshot = true
 	}
 	r.publishState(f, blocked)
 	r.log.Evict(r.progress.applied.Seq)

@@ -23,8 +23,6 @@ type blockage struct {
 	seq uint64
 	// unrecorded is true if the outcome of that entry is not known.
 	unrecorded bool
-	// inconsistent is true if the state has a wrong outcome. Only a snapshot ends that.
-	inconsistent bool
 }
 
 func (b *blockage) Unwrap() error { return &b.BlockedError }
@@ -37,12 +35,12 @@ func asBlockage(err error) *blockage {
 
 // block keeps the replica from applying entries and from serving requests.
 func (r *replica) block(b *blockage) {
-	if old := r.blocked.Load(); old != nil && (old.inconsistent || !b.inconsistent) {
+	if old := r.blocked.Load(); old != nil && (old.NeedsSnapshot || !b.NeedsSnapshot) {
 		return
 	}
 	r.blocked.Store(b)
 	r.logger.Warn("replica is blocked; it keeps its files, and serves no request", "build", r.s.build.name, "reason", b.Error())
-	if !b.inconsistent {
+	if !b.NeedsSnapshot {
 		return
 	}
 	if err := datanode.WriteFile(r.path(divergedFile), []byte(inconsistentPrefix+b.NeededBuild+"\n"+b.Cause)); err != nil {
@@ -52,7 +50,7 @@ func (r *replica) block(b *blockage) {
 
 // markInconsistent blocks a replica whose state is wrong.
 func (r *replica) markInconsistent(neededBuild, cause string) {
-	r.block(&blockage{BlockedError: datanode.BlockedError{NeededBuild: neededBuild, Cause: cause}, inconsistent: true})
+	r.block(&blockage{BlockedError: datanode.BlockedError{NeededBuild: neededBuild, NeedsSnapshot: true, Cause: cause}})
 }
 
 // readInconsistent returns the blockage in the replica's divergedFile, or nil.
@@ -62,7 +60,7 @@ func (r *replica) readInconsistent() *blockage {
 	if !ok {
 		return nil
 	}
-	b := &blockage{inconsistent: true}
+	b := &blockage{BlockedError: datanode.BlockedError{NeedsSnapshot: true}}
 	b.NeededBuild, b.Cause, _ = strings.Cut(strings.ToValidUTF8(text, "?"), "\n")
 	return b
 }
@@ -70,7 +68,7 @@ func (r *replica) readInconsistent() *blockage {
 // unblockIfDecided ends a blockage whose write has got another outcome. r.compareMu is held.
 func (r *replica) unblockIfDecided() {
 	b := r.blocked.Load()
-	if b == nil || b.seq == 0 || b.inconsistent || b.NeededDataVersion != 0 {
+	if b == nil || b.seq == 0 || b.NeedsSnapshot || b.NeededDataVersion != 0 {
 		return
 	}
 	recorded := r.history.Slice(b.seq-1, b.seq)

@@ -2,9 +2,13 @@ package replicated
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"math"
+	"os"
+	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -42,6 +46,69 @@ func TestDrainWaitsForAReplicaThatCanLead(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestDrainSavesALargeSharedRegionForAStricterOwner(t *testing.T) {
+	suite.Simulation(t)
+	large := release{build: lenient.build, padding: maxAwaitedBytes}
+	simulateReleases(t, []string{sharedKind}, large, func(t *testing.T, c *releaseCluster) {
+		c.lead(c.nodes[0])
+		c.switchTo(strict, inOrder, c.nodes[1], c.nodes[2])
+		c.count(1, disputed)
+		c.drain(c.nodes[0])
+		time.Sleep(time.Minute)
+		c.wantEverywhere(1)
+	})
+}
+
+// The third node leaves the in-sync set before the leader is blocked.
+func TestNodeWithTheNeededBuildRejoinsABlockedLeader(t *testing.T) {
+	suite.Simulation(t)
+	simulateReleases(t, localKinds, lenient, func(t *testing.T, c *releaseCluster) {
+		c.lead(c.nodes[0])
+		c.count(1, disputed)
+		c.switchTo(strict, c.crashAll, c.nodes[1], c.nodes[2])
+		c.wantStatus("Run build lenient on node 2 or 3")
+		c.start(c.nodes[0])
+		time.Sleep(time.Minute)
+		c.wantEverywhere(1)
+	})
+}
+
+func TestStatusAsksForTheNodeThatCanSendASnapshot(t *testing.T) {
+	suite.Simulation(t)
+	simulateReleases(t, []string{diskKind}, lenient, func(t *testing.T, c *releaseCluster) {
+		c.lead(c.nodes[0])
+		c.crashAll(nil)
+		for _, folder := range c.replicaFolders()[1:] {
+			c.must(os.WriteFile(filepath.Join(folder, divergedFile), []byte(inconsistentPrefix+"lenient\nan outcome differs"), 0o600))
+		}
+		c.switchTo(lenient, alreadyDown, c.nodes[1:]...)
+		c.wantStatus("needs a snapshot", "an outcome differs", "Start node 1,")
+		c.start(c.nodes[0])
+		time.Sleep(time.Minute)
+		c.wantEverywhere(0)
+	})
+}
+
+func TestSnapshotThatAFollowerCantLoadIsRepeatedWithPauses(t *testing.T) {
+	suite.Simulation(t)
+	simulateReleases(t, []string{diskKind}, lenient, func(t *testing.T, c *releaseCluster) {
+		n := c.nodes[0]
+		var loads atomic.Int64
+		n.faults.set("Load", func() error {
+			loads.Add(1)
+			return errors.New("unknown row format")
+		})
+		c.replaceDisk(n)
+		time.Sleep(5 * time.Minute)
+		if got := loads.Load(); got < 2 || got > 15 {
+			t.Errorf("the follower has got %d snapshots", got)
+		}
+		n.faults.set("Load", nil)
+		time.Sleep(time.Minute)
+		c.wantEverywhere(0)
+	})
 }
 
 func TestRestoreElectsTheReplicaThatIsNotBlocked(t *testing.T) {

@@ -59,7 +59,9 @@ func (f *outcomeChecker) needsOwnBatch(seq uint64, e *datanodepb.Entry) bool {
 		return false
 	}
 	if outcomes.Covers(f.recorded, seq) {
-		return f.stopsAtOnce || !f.build.agreesOn(e) || seq <= f.replayThrough
+		decider := outcomes.DeciderOf(f.recorded, seq)
+		mayDisagree := !f.build.agreesOn(e) || decider != "" && !f.build.agreesWith(decider, datanode.DataVersions{})
+		return f.stopsAtOnce || mayDisagree || seq <= f.replayThrough
 	}
 	return f.stopsAtOnce || !f.build.agreesOn(e) || f.waits
 }
@@ -112,11 +114,10 @@ func (f *outcomeChecker) block(seq uint64, e *datanodepb.Entry, cause string) er
 }
 
 func (f *outcomeChecker) noteApplied(seq uint64, e *datanodepb.Entry) {
-	isForeign := f.build != nil && !f.build.agreesOn(e)
-	if isForeign || e.GetOutcomeIsConfirmed() {
+	if e.GetOutcomeIsConfirmed() || f.build != nil && !f.build.agreesOn(e) {
 		f.unconfirmed = seq
 	}
-	if !isForeign || outcomes.Covers(f.recorded, seq) {
+	if f.build == nil || e.GetBuild() == f.build.id || outcomes.Covers(f.recorded, seq) {
 		return
 	}
 	if len(f.decisions) == 0 { // one is enough, because no other build decides within a series

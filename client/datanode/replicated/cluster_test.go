@@ -8,6 +8,8 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -179,11 +181,17 @@ func (c *cluster) start(n *node) {
 	}
 }
 
+// kill ends the process like SIGKILL, which loses the outcomes that are only in memory.
 func (c *cluster) kill(n *node) {
 	n.crashed.Store(true)
 	defer n.crashed.Store(false)
+	path := filepath.Join(n.dir, journalFile)
+	journal, missing := os.ReadFile(path)
 	c.net.Crash(n.host)
 	n.stop()
+	if missing == nil {
+		c.must(os.WriteFile(path, journal, 0o600))
+	}
 }
 
 // awaitInSync waits until every region has three reported replicas in sync.

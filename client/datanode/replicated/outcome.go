@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -31,6 +32,8 @@ type outcomeState struct {
 	// unconfirmed and systemRefusal are as in the outcomeChecker. All in-sync replicas have
 	// recorded the outcomes up to confirmed.
 	unconfirmed, systemRefusal, confirmed atomic.Uint64
+	// No entry after lastMarked and replayThrough has OutcomeIsConfirmed.
+	lastMarked atomic.Uint64
 	// changesToSync counts the changes of history that must be durable before a response, and
 	// syncedChanges those of them that are.
 	changesToSync, syncedChanges atomic.Uint64
@@ -80,7 +83,7 @@ func (r *replica) publishState(f *outcomeChecker, blocked *blockage) {
 	own.Refusals = f.messages
 	own.Decisions = f.decisions
 	switch {
-	case blocked != nil && (blocked.unrecorded || blocked.inconsistent): // the build that can go on may decide otherwise
+	case blocked != nil && (blocked.unrecorded || blocked.NeedsSnapshot): // the build that can go on may decide otherwise
 	case previous < r.acceptThrough:
 		r.history.Put(own, state.applied)
 		r.changesToSync.Add(1)
@@ -149,15 +152,29 @@ func (r *replica) adoptLeaderOutcomes(request *datanodepb.AppendRequest, matched
 	}
 	r.compareMu.Lock()
 	defer r.compareMu.Unlock()
-	isNew := last.Seq > r.history.Last().Seq
-	buildsDiffer := !r.s.build.agreesWith(request.GetBuild(), datanode.DataVersions{})
-	if r.history.Put(theirs, last) || isNew && buildsDiffer {
+	known := r.history.Last().Seq
+	if r.history.Put(theirs, last) || last.Seq > known && r.mustKeepSuccesses(request, known) {
 		r.changesToSync.Add(1)
 	}
 	raise(&r.committed, last.Seq)
 	r.checkState(r.current.Load().outcomes(theirs.GetAfterSequence()), theirs)
 	r.unblockIfDecided()
 	return nil
+}
+
+// mustKeepSuccesses reports whether a crash must not lose the outcomes in request that follow entry
+// after, even if none is a refusal. The next leader could refuse such a write without a record.
+func (r *replica) mustKeepSuccesses(request *datanodepb.AppendRequest, after uint64) bool {
+	buildsDiffer := !r.s.build.agreesWith(request.GetBuild(), datanode.DataVersions{})
+	mayBeMarked := after < max(r.replayThrough, r.lastMarked.Load())
+	return buildsDiffer || mayBeMarked || len(request.GetOutcomes().GetDecisions()) > 0
+}
+
+// noteMarked must precede the storing of entries, the first of which follows entry after.
+func (r *replica) noteMarked(after uint64, entries []*datanodepb.Entry) {
+	if slices.ContainsFunc(entries, (*datanodepb.Entry).GetOutcomeIsConfirmed) {
+		raise(&r.lastMarked, after+uint64(len(entries)))
+	}
 }
 
 // recordedThrough returns the last entry that needs no outcome from the leader.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -122,36 +123,66 @@ func TestFailoverToAnotherBuildKeepsEachOutcome(t *testing.T) {
 	}
 }
 
-// The strict leader logs a write, and crashes before it records its refusal. So its lenient
-// successor decides.
 func TestStatusNamesTheBuildThatHasAppliedAWrite(t *testing.T) {
 	suite.Simulation(t)
-	simulateReleases(t, allKinds, lenient, func(t *testing.T, c *releaseCluster) {
-		defer c.keepsReplicas()()
-		n := c.nodes[0]
-		refused := make(chan struct{})
-		crashing := strict
-		crashing.onRefusal = sync.OnceFunc(func() {
-			n.crashed.Store(true)
-			c.net.Crash(n.host)
-			close(refused)
+	declared := release{build: "declared", versions: datanode.DataVersions{Lowest: 1, Highest: 1}}
+	for successor, kinds := range map[*release][]string{&lenient: allKinds, &declared: {memoryKind}} {
+		t.Run(successor.build, func(t *testing.T) {
+			simulateReleases(t, kinds, *successor, func(t *testing.T, c *releaseCluster) {
+				defer c.keepsReplicas()()
+				c.leaveWriteToSuccessor(c.nodes[0])
+				time.Sleep(2 * recordDelay)
+				c.switchTo(strict, c.crashAll, c.nodes...)
+				c.wantUnavailable()
+				c.wantStatus("Run build " + successor.build)
+				c.switchTo(*successor, inOrder, c.nodes[1])
+				time.Sleep(time.Minute)
+				c.wantEverywhere(1)
+			})
 		})
-		c.switchTo(crashing, inOrder, n)
-		c.lead(n)
-		var writer sync.WaitGroup
-		writer.Go(func() { c.count(1, disputed) })
-		<-refused
-		c.kill(n)
-		writer.Wait()
-		time.Sleep(2 * recordDelay)
+	}
+}
 
-		c.switchTo(strict, c.crashAll, c.nodes...)
-		c.wantUnavailable()
-		c.wantStatus("Run build lenient")
-		c.switchTo(lenient, inOrder, c.nodes[1])
-		time.Sleep(time.Minute)
-		c.wantEverywhere(1)
-	})
+// The follower has the leader's build, but must keep the outcome through a crash. A strict leader
+// would be free to refuse the write otherwise.
+func TestFollowerOfTheSameBuildKeepsAConfirmedOutcome(t *testing.T) {
+	suite.Simulation(t)
+	writes := map[string]func(*releaseCluster){
+		"logged beside another build": func(c *releaseCluster) {
+			c.lead(c.nodes[1])
+			c.switchTo(strict, inOrder, c.nodes[0])
+			c.kill(c.nodes[0])
+			time.Sleep(10 * time.Second)
+			c.must(c.write(disputed))
+		},
+		"logged by another build": func(c *releaseCluster) { c.leaveWriteToSuccessor(c.nodes[0]) },
+	}
+	for name, write := range writes {
+		t.Run(name, func(t *testing.T) {
+			simulateReleases(t, localKinds, lenient, func(t *testing.T, c *releaseCluster) {
+				write(c)
+				leader, _ := c.rolesOfFirstRegion()
+				c.crashAll(nil)
+				others := slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return n == leader })
+				c.switchTo(strict, alreadyDown, others...)
+				time.Sleep(30 * time.Second)
+				c.wantUnavailable()
+				c.start(leader)
+				time.Sleep(time.Minute)
+				c.wantEverywhere(1)
+			})
+		})
+	}
+}
+
+// An engine can only take back a write that is alone in its batch.
+func TestWriteThatAnotherBuildHasAppliedHasItsOwnBatch(t *testing.T) {
+	own := buildOf(Config{})
+	decided := []*datanodepb.Decision{{AfterSequence: 1, LastSequence: 2, Build: "other"}}
+	f := &outcomeChecker{build: &own, recorded: &datanodepb.Outcomes{LastSequence: 2, Decisions: decided}}
+	if entry := (&datanodepb.Entry{Build: own.id}); f.needsOwnBatch(1, entry) || !f.needsOwnBatch(2, entry) {
+		t.Error("only write 2 needs its own batch")
+	}
 }
 
 // The leader's engine has applied a write, and crashes before any other replica learns that.
@@ -273,12 +304,35 @@ func TestOperatorAcceptsTheRefusalsOfANewRelease(t *testing.T) {
 
 func TestUnreadableSnapshotOfAnotherBuildIsKept(t *testing.T) {
 	suite.Simulation(t)
-	simulateReleases(t, []string{memoryKind, sharedKind}, lenient, func(t *testing.T, c *releaseCluster) {
+	newer := release{build: "newer", format: 1}
+	simulateReleases(t, []string{memoryKind, sharedKind}, newer, func(t *testing.T, c *releaseCluster) {
 		defer c.keepsReplicas()()
-		c.switchTo(release{build: "older", unreadable: true}, inOrder, c.nodes...)
-		c.wantStatus("lenient", "can't read the snapshot")
 		c.switchTo(lenient, inOrder, c.nodes...)
+		c.wantStatus("newer", "can't read the snapshot")
+		c.switchTo(newer, inOrder, c.nodes...)
 		c.wantEverywhere(0)
+	})
+}
+
+// The blocked replicas save their states at the stop, in a format that the needed build lacks.
+func TestRollbackFromABlockedReleaseWithANewSnapshotFormat(t *testing.T) {
+	suite.Simulation(t)
+	simulateReleases(t, []string{memoryKind}, lenient, func(t *testing.T, c *releaseCluster) {
+		defer c.keepsReplicas()()
+		next := release{build: "next", refusesFrom: 1, format: 1}
+		c.count(1, nil)
+		c.count(1, disputed)
+		c.switchTo(next, c.crashAll, c.nodes...)
+		c.wantStatus("Run build lenient")
+		c.switchTo(lenient, inOrder, c.nodes...)
+		c.wantEverywhere(2)
+		c.switchTo(next, inOrder, c.nodes...)
+		c.count(1, nil)
+		c.switchTo(next, inOrder, c.nodes...)
+		c.wantEverywhere(3)
+		if files, err := filepath.Glob(filepath.Join(c.nodes[0].dir, "region-*", snapshotFile+"*")); len(files) != 1 {
+			t.Errorf("the snapshots are %v (%v)", files, err)
+		}
 	})
 }
 

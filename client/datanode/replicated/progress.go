@@ -159,12 +159,12 @@ func (p *progress) applyWrites(entries []*datanodepb.Entry, writes []Write, to a
 		if blocked == nil && isRefusal(w.Refusal) {
 			blocked = f.checkRefusal(seq, entries[i], w.Refusal)
 		}
-		if blocked != nil && !asBlockage(blocked).inconsistent {
+		if blocked != nil && !asBlockage(blocked).NeedsSnapshot {
 			if !slices.ContainsFunc(writes[i:], func(w Write) bool { return w.Refusal == nil }) {
 				// The machine has stored a position that is ahead of its rows.
 				return cmp.Or(to(Batch{Position: p.applied, Schema: p.schema, DataVersion: p.version}), blocked)
 			}
-			asBlockage(blocked).inconsistent = true
+			asBlockage(blocked).NeedsSnapshot = true
 		}
 		if err := p.record(entries[i], seq, w, f); err != nil {
 			return err

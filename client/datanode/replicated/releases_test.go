@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -31,8 +32,10 @@ type release struct {
 	// disputed.
 	refusesFrom uint32
 	value       string
-	// unreadable makes Restore fail.
-	unreadable bool
+	// format is the one of its snapshots. Restore reads the formats up to it.
+	format uint32
+	// padding is added to each snapshot, in bytes.
+	padding int
 	// hasLog makes the engine save each batch, as one with a write-ahead log does.
 	hasLog bool
 	// onRefusal runs before each refusal, unless it is nil.
@@ -80,13 +83,14 @@ func (m *releaseMachine) Apply(key string, value []byte) ([]byte, error) {
 }
 
 func (m *releaseMachine) Snapshot(w io.Writer) error {
-	fmt.Fprintln(w, m.version)
+	fmt.Fprintln(w, m.version, m.release.format)
+	fmt.Fprint(w, strings.Repeat(" ", m.release.padding))
 	return m.counters.Snapshot(w)
 }
 
 func (m *releaseMachine) Restore(r io.Reader) error {
-	var version uint32
-	if _, err := fmt.Fscanln(r, &version); err != nil || version != m.version || m.release.unreadable {
+	var version, format uint32
+	if _, err := fmt.Fscanln(r, &version, &format); err != nil || version != m.version || format > m.release.format {
 		return fmt.Errorf("a snapshot of version %d in version %d: %w", version, m.version, err)
 	}
 	return m.counters.Restore(r)
@@ -201,9 +205,11 @@ func (c *releaseCluster) switchTo(r release, end func(*node), nodes ...*node) {
 }
 
 // addNode starts a fourth datanode.
-func (c *releaseCluster) addNode(r release) { c.switchTo(r, func(*node) {}, c.newNode()) }
+func (c *releaseCluster) addNode(r release) { c.switchTo(r, alreadyDown, c.newNode()) }
 
 func inOrder(n *node) { n.stop() }
+
+func alreadyDown(*node) {}
 
 // crashAll kills all nodes at the same moment, so that none hears from another.
 func (c *releaseCluster) crashAll(*node) {
@@ -227,6 +233,26 @@ func (c *releaseCluster) lead(n *node) {
 func (c *releaseCluster) write(value []byte) error {
 	_, err := c.Write(c.t.Context(), "t", "k", value)
 	return err
+}
+
+// leaveWriteToSuccessor lets n lead with the strict release, and log a disputed write. It crashes
+// before it records the refusal, so the next leader decides. That one must apply the write.
+func (c *releaseCluster) leaveWriteToSuccessor(n *node) {
+	refused := make(chan struct{})
+	crashing := strict
+	crashing.onRefusal = sync.OnceFunc(func() {
+		n.crashed.Store(true)
+		c.net.Crash(n.host)
+		close(refused)
+	})
+	c.switchTo(crashing, inOrder, n)
+	c.lead(n)
+	written := make(chan error)
+	go func() { written <- c.write(disputed) }()
+	<-refused
+	c.kill(n)
+	c.must(os.RemoveAll(filepath.Join(n.dir, journalFile)))
+	c.must(<-written)
 }
 
 func (c *releaseCluster) wantRefused(by release) {

@@ -89,5 +89,5 @@ func (s *storage) saveStates(ctx context.Context) error {
 // of which can only go on where the other has stopped.
 func (r *replica) hasUnsavedState() bool {
 	b := r.blocked.Load()
-	return (b == nil || !b.inconsistent) && r.applied().Seq > r.checkpointSeq.Load()
+	return (b == nil || !b.NeedsSnapshot) && r.applied().Seq > r.checkpointSeq.Load()
 }

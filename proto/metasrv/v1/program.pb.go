@@ -145,7 +145,9 @@ type BlockedReplica struct {
 	// cause.
 	NeededBuild string `protobuf:"bytes,4,opt,name=needed_build,json=neededBuild,proto3" json:"needed_build,omitempty"`
 	// What has happened (human-readable). A node with many blocked replicas sends it only for some.
-	Cause         string `protobuf:"bytes,5,opt,name=cause,proto3" json:"cause,omitempty"`
+	Cause string `protobuf:"bytes,5,opt,name=cause,proto3" json:"cause,omitempty"`
+	// The state has a wrong outcome. No build ends that, only a snapshot from another replica.
+	NeedsSnapshot bool `protobuf:"varint,6,opt,name=needs_snapshot,json=needsSnapshot,proto3" json:"needs_snapshot,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -215,6 +217,13 @@ func (x *BlockedReplica) GetCause() string {
 	return ""
 }
 
+func (x *BlockedReplica) GetNeedsSnapshot() bool {
+	if x != nil {
+		return x.NeedsSnapshot
+	}
+	return false
+}
+
 var File_metasrv_v1_program_proto protoreflect.FileDescriptor
 
 const file_metasrv_v1_program_proto_rawDesc = "" +
@@ -226,14 +235,15 @@ const file_metasrv_v1_program_proto_rawDesc = "" +
 	"\ahighest\x18\x02 \x01(\rR\ahighest\"u\n" +
 	"\rProgramReport\x12.\n" +
 	"\x13stored_data_version\x18\x01 \x01(\rR\x11storedDataVersion\x124\n" +
-	"\ablocked\x18\x02 \x03(\v2\x1a.metasrv.v1.BlockedReplicaR\ablocked\"\xb5\x01\n" +
+	"\ablocked\x18\x02 \x03(\v2\x1a.metasrv.v1.BlockedReplicaR\ablocked\"\xdc\x01\n" +
 	"\x0eBlockedReplica\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12.\n" +
 	"\x13needed_data_version\x18\x03 \x01(\rR\x11neededDataVersion\x12!\n" +
 	"\fneeded_build\x18\x04 \x01(\tR\vneededBuild\x12\x14\n" +
-	"\x05cause\x18\x05 \x01(\tR\x05causeB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"\x05cause\x18\x05 \x01(\tR\x05cause\x12%\n" +
+	"\x0eneeds_snapshot\x18\x06 \x01(\bR\rneedsSnapshotB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_program_proto_rawDescOnce sync.Once
