@@ -9,8 +9,8 @@ import (
 // ReplicasBlocked describes blocked replicas of regions that have another in-sync replica.
 func ReplicasBlocked(all []nodehealth.Blocked) Problem {
 	first := all[0]
-	advice := "Finish or roll back the upgrade of the program. The replica gets a snapshot from its leader by itself, " +
-		"with growing pauses of up to an hour while clients keep sending such writes. " + nodehealth.LastNodeAdvice
+	advice := "Finish or roll back the upgrade of the program, and stop the writes that the builds disagree on. " +
+		"The replica gets a snapshot from its leader by itself, with pauses of up to an hour while such writes go on. " + nodehealth.LastNodeAdvice
 	switch {
 	case first.IsTooOld():
 		advice = fmt.Sprintf("Run %s on node %d", first.Need(), first.Node)

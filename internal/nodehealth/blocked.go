@@ -15,8 +15,9 @@ const maxBlocked = 100_000
 
 // LastNodeAdvice tells an operator how to finish an upgrade in which all upgraded replicas are
 // blocked. It has no final period.
-const LastNodeAdvice = "If only one node still runs the old build, stop it with SIGTERM even if ok-to-stop says no, and start the new build. " +
-	"No rows are lost, and its regions wait until it is back"
+const LastNodeAdvice = "If the last node with the old build can't hand its regions over, stop it with SIGTERM even if ok-to-stop says no, " +
+	"and start the new build on the same data folder. No rows are lost, and its regions wait until it is back. " +
+	"To replace that node instead, drain it while it runs"
 
 // Program describes the program of a datanode's process.
 type Program struct {
@@ -147,7 +148,9 @@ type BlockedRegion struct {
 	Blocked
 	// Nodes has the nodes of its in-sync replicas that need neither another program nor a
 	// snapshot, unless the region is in SharedStore.
-	Nodes       []metasrv.NodeID
+	Nodes []metasrv.NodeID
+	// Stopped is one of Nodes that doesn't run, or 0.
+	Stopped     metasrv.NodeID
 	SharedStore metasrv.StoreID
 }
 
@@ -168,11 +171,14 @@ func (r BlockedRegion) Remedy() string {
 		where = fmt.Sprintf("a datanode of shared store %d that takes regions", r.SharedStore)
 	}
 	text := fmt.Sprintf("Run %s on %s", r.Need(), where)
+	if r.Stopped != 0 {
+		text = fmt.Sprintf("Start node %d again on its data folder, with %s. If you can't, run %[2]s on %s", r.Stopped, r.Need(), where)
+	}
 	if r.IsTooOld() { // no upgrade is left to repeat
 		return text
 	}
 	if r.NeededVersion == 0 && r.NeededBuild == "" {
 		text += " (if it is built on the kit of 0.4.0, which saves nothing at a stop, build it again on the current kit)"
 	}
-	return text + ", and wait until the region serves or needs another build. " + stop + ". Then upgrade again"
+	return text + ", and wait until the region serves, or until this advice names another build. " + stop + ". Then upgrade that node again"
 }

@@ -36,8 +36,13 @@ func (c *Cluster) blockedRegion(region *storagepb.RegionRecord) (found nodehealt
 	for _, r := range region.Replicas {
 		b, blocked := c.blockOf(r)
 		needsAnother := blocked && (b.NeedsSnapshot || b.Need() != found.Need())
-		if r.InSync && !c.Condition(r).Gone() && !needsAnother {
-			found.Nodes = append(found.Nodes, metasrv.NodeID(r.NodeId))
+		condition := c.Condition(r)
+		if !r.InSync || condition.Gone() || needsAnother {
+			continue
+		}
+		found.Nodes = append(found.Nodes, metasrv.NodeID(r.NodeId))
+		if condition == router.Failed || condition == router.Down {
+			found.Stopped = metasrv.NodeID(r.NodeId)
 		}
 	}
 	slices.Sort(found.Nodes)

@@ -135,7 +135,7 @@ func TestBlockedReplicasDontReplaceADeadLeader(t *testing.T) {
 		c.fallBehind(region, followers[1])
 		c.block(region, followers[0])
 		c.wantUnchanged(region, 2*defaults.downAfter, leader.kill)
-		c.wantBlockedOutage("needs build v1")
+		c.wantBlockedOutage("needs build v1", fmt.Sprintf("Start node %d again on its data folder", leader.id))
 		c.metricsHave(`metasrv_regions_without_leader{reason="in_sync_replicas_blocked"} 1`)
 		followers[0].restartWith("v1")
 		c.within(5*time.Second, "the restarted replica leads", func() bool { return followers[0].hasLease(region) })

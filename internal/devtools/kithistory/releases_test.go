@@ -188,7 +188,7 @@ func (r *releasesRun) split() {
 
 // advice finds the release that a blocked region needs, and the id of a datanode that may run it.
 // On shared storage, any datanode may.
-var advice = regexp.MustCompile(`Run build release-(\d)/\S+ on (?:node (\d)|a datanode)`)
+var advice = regexp.MustCompile(`[Rr]un build release-(\d)/\S+ on (?:node (\d)|a datanode)`)
 
 // awaitAsOperator follows the advice of metactl status, until it shows no outage and check passes.
 func (r *releasesRun) awaitAsOperator(check func(context.Context) error) {
