@@ -50,6 +50,11 @@ func (b *memoryBackend) completeCopy(ctx context.Context, sources []source, keep
 		}
 		err = errors.Join(err, os.RemoveAll(b.r.path(scratchDir)))
 	}()
+	for _, s := range sources { // first, because a source that is held applies nothing
+		if s.replica != nil {
+			s.awaitSettled(ctx)
+		}
+	}
 	for i, s := range sources {
 		state, err := b.holdState(ctx, i, s)
 		if err != nil {
@@ -67,7 +72,6 @@ func (b *memoryBackend) holdState(ctx context.Context, i int, s source) (heldSta
 	if s.replica == nil {
 		return b.loadLegacySource(ctx, i)
 	}
-	s.awaitSettled(ctx)
 	if err := s.checkNotBlocked(); err != nil {
 		return heldState{}, err
 	}
