@@ -15,6 +15,7 @@ import (
 )
 
 // catchUpForRead returns the region leader once its state has all acknowledged writes, up to end.
+// The caller must confirm the outcomes after it has read the state, which may be newer by then.
 func (s *service) catchUpForRead(ctx context.Context, route *datanode.Route) (r *replica, end datanode.Position, err error) {
 	if err := s.logSchema(ctx, route); err != nil {
 		return nil, end, err
@@ -26,9 +27,6 @@ func (s *service) catchUpForRead(ctx context.Context, route *datanode.Route) (r 
 	if err == nil {
 		err = r.applyThrough(end)
 	}
-	if err == nil {
-		err = r.confirmOutcomes(ctx)
-	}
 	return r, end, err
 }
 
@@ -38,7 +36,8 @@ func (s *service) readAsLeader(ctx context.Context, request *datanodepb.ReadRequ
 		return nil, err
 	}
 	s.recordKey(request.GetRoute(), request.GetKey())
-	return r.query(end, request)
+	value, err := r.query(end, request)
+	return value, cmp.Or(r.confirmOutcomes(ctx), err)
 }
 
 // readAsFollower refuses a key with an unapplied write. An in-sync follower stores each write
@@ -108,7 +107,7 @@ func (s *service) scan(ctx context.Context, request *datanodepb.ScanRequest) (*d
 	}
 	page, size, err := scanPage(request, r.backend.scan)
 	r.info.Units.Read(max(1, size))
-	return page, cmp.Or(err, r.checkReadable(last, request.GetRoute()))
+	return page, cmp.Or(r.confirmOutcomes(ctx), err, r.checkReadable(last, request.GetRoute()))
 }
 
 // scanPage returns the first rows that request asks for, and their size. scan is like Scanner.Scan.

@@ -120,8 +120,8 @@ func (s *sharedService) WriteStream(stream datanodepb.Datanode_WriteStreamServer
 
 func (s *sharedService) Read(ctx context.Context, request *datanodepb.ReadRequest) (*datanodepb.ReadResponse, error) {
 	began, resp := time.Now(), &datanodepb.ReadResponse{}
-	err := s.node.Read(ctx, request.GetRoute(), func(_ context.Context, r *sharedRegion) (size int, err error) {
-		resp.Value, err = r.query(request)
+	err := s.node.Read(ctx, request.GetRoute(), func(ctx context.Context, r *sharedRegion) (size int, err error) {
+		resp.Value, err = r.query(ctx, request)
 		return max(1, len(resp.Value)), err
 	})
 	s.metrics.reads.observe(began, err)
@@ -130,8 +130,8 @@ func (s *sharedService) Read(ctx context.Context, request *datanodepb.ReadReques
 
 func (s *sharedService) Scan(ctx context.Context, request *datanodepb.ScanRequest) (page *datanodepb.ScanResponse, err error) {
 	began := time.Now()
-	err = s.node.Read(ctx, request.GetRoute(), func(_ context.Context, r *sharedRegion) (size int, err error) {
-		page, size, err = scanPage(request, r.scan)
+	err = s.node.Read(ctx, request.GetRoute(), func(ctx context.Context, r *sharedRegion) (size int, err error) {
+		page, size, err = scanPage(request, func(start, end string, yield func(string, []byte) bool) error { return r.scan(ctx, start, end, yield) })
 		return max(1, size), err
 	})
 	s.metrics.scans.observe(began, err)

@@ -45,6 +45,10 @@ func (r *sharedRegion) apply(batch *datanodepb.AppendRequest, recorded *datanode
 	defer r.mu.Unlock()
 	r.unrecorded = nil
 	r.unconfirmed = false
+	if r.recorded != nil {
+		close(r.recorded)
+		r.recorded = nil
+	}
 	entries := batch.GetEntries()
 	after := r.progress.applied.Seq
 	if len(entries) == 0 {
@@ -65,7 +69,15 @@ func (r *sharedRegion) apply(batch *datanodepb.AppendRequest, recorded *datanode
 		r.unrecorded.RefusedSequences = append(r.unrecorded.RefusedSequences, m.GetSequence())
 	}
 	r.unconfirmed = f.unconfirmed != 0 && !r.engine.build.versions.IsDeclared()
+	if r.unconfirmed && hasWriteAfterRefusal(r.unrecorded) {
+		r.recorded = make(chan struct{})
+	}
 	return nil
+}
+
+func hasWriteAfterRefusal(o *datanodepb.Outcomes) bool {
+	refused := o.GetRefusedSequences()
+	return len(refused) > 0 && refused[0]+uint64(len(refused)) <= o.GetLastSequence()
 }
 
 // recordOutcomes stores a batch without entries, if the last outcomes depend on the build. The

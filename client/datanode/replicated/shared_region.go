@@ -28,7 +28,7 @@ const (
 )
 
 // sharedRegion is a state machine on an object log, in one epoch. A write is applied only after the
-// log has it, so reads wait for no request to the store.
+// log has it, so reads rarely wait for a request to the store.
 type sharedRegion struct {
 	engine *objectEngine
 	info   shared.RegionInfo
@@ -60,6 +60,9 @@ type sharedRegion struct {
 	progress progress
 	// failure is set once the state may differ from the log.
 	failure error
+	// recorded is not nil while the state has a write that follows an unrecorded refusal. Another
+	// owner might apply both, with other results. The next batch closes it.
+	recorded chan struct{}
 }
 
 // Size returns the bytes that the next owner would read.
@@ -231,18 +234,34 @@ func (r *sharedRegion) store(ctx context.Context, entries []*datanodepb.Entry) e
 	return nil
 }
 
-// read runs a method of the machine that doesn't change it.
-func (r *sharedRegion) read(method string, call func() error) error {
+// read runs a method of the machine that doesn't change it. It returns once no other owner can
+// change what the method has seen.
+func (r *sharedRegion) read(ctx context.Context, method string, call func() error) error {
+	recorded, err := r.readNow(method, call)
+	if recorded == nil {
+		return err
+	}
+	select {
+	case <-recorded:
+		return err
+	case <-r.opening.Done():
+		return metasrv.ErrNotReady.With("the datanode has given region %s up during the read", r.info.Region)
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (r *sharedRegion) readNow(method string, call func() error) (recorded <-chan struct{}, err error) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	if r.failure != nil {
-		return r.resign(r.failure)
+		return nil, r.resign(r.failure)
 	}
-	return guard(r.machine.logger, r.info.Region, method, func() error { return refusalOf(call(), r.resign) })
+	return r.recorded, guard(r.machine.logger, r.info.Region, method, func() error { return refusalOf(call(), r.resign) })
 }
 
-func (r *sharedRegion) query(request *datanodepb.ReadRequest) (value []byte, err error) {
-	err = r.read("Query", func() error {
+func (r *sharedRegion) query(ctx context.Context, request *datanodepb.ReadRequest) (value []byte, err error) {
+	err = r.read(ctx, "Query", func() error {
 		result, err := r.machine.Query(string(request.GetKey()), request.GetQuery())
 		value = bytes.Clone(result)
 		return err
@@ -250,12 +269,12 @@ func (r *sharedRegion) query(request *datanodepb.ReadRequest) (value []byte, err
 	return value, err
 }
 
-func (r *sharedRegion) scan(start, end string, yield func(string, []byte) bool) error {
+func (r *sharedRegion) scan(ctx context.Context, start, end string, yield func(string, []byte) bool) error {
 	scanner, ok := r.machine.StateMachine.(Scanner)
 	if !ok {
 		return errNoScanner
 	}
-	return r.read("Scan", func() error { return scanner.Scan(start, end, yield) })
+	return r.read(ctx, "Scan", func() error { return scanner.Scan(start, end, yield) })
 }
 
 // takeCheckpoints stores the checkpoints that are due, until ctx is done.
