@@ -115,7 +115,6 @@ func (r *replica) applyBatch() ([]*datanodepb.Entry, error) {
 	last = after + uint64(len(entries))
 	f := r.newChecker(after, last)
 	f.leads = last <= r.ledThrough.Load()
-	f.leaderLacksOutcomes = !f.leads && r.leaderLacksOutcomes.Load()
 	f.replayThrough = r.replayThrough
 	f.acceptThrough = r.acceptThrough
 	r.mu.Lock()

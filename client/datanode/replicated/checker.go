@@ -21,8 +21,6 @@ type outcomeChecker struct {
 	recorded *datanodepb.Outcomes
 	// leads is true for a region leader, which may decide the entries of other builds.
 	leads bool
-	// leaderLacksOutcomes is true for a follower whose leader can only send a snapshot instead.
-	leaderLacksOutcomes bool
 	// waits is true for a copy that needs a recorded outcome for each write.
 	waits bool
 	// stopsAtOnce is true for a StateMachine, which loses nothing by getting one write at a time.
@@ -33,7 +31,7 @@ type outcomeChecker struct {
 
 	// messages has the refusals of the series.
 	messages []*datanodepb.Refusal
-	// decisions has the writes of other builds that this build has applied without a record.
+	// decisions has the writes of other builds that this build has decided.
 	decisions []*datanodepb.Decision
 	// unconfirmed is the last entry whose outcome all in-sync replicas must record before a client
 	// learns it. systemRefusal is the last refusal that may be a local fault.
@@ -74,7 +72,8 @@ func (f *outcomeChecker) isUnchecked(e *datanodepb.Entry) bool {
 
 // checkKnown returns a blockage if only the region leader can know the outcome of a write.
 func (f *outcomeChecker) checkKnown(seq uint64, e *datanodepb.Entry) error {
-	if f.leads || f.isUnchecked(e) && !f.waits || outcomes.Covers(f.recorded, seq) || seq <= f.acceptThrough {
+	mayDecide := f.leads && !outcomes.InGap(f.recorded, seq) // some replica has decided the writes in a gap
+	if mayDecide || f.isUnchecked(e) && !f.waits || outcomes.Covers(f.recorded, seq) || seq <= f.acceptThrough {
 		return nil
 	}
 	return f.block(seq, e, fmt.Sprintf("the outcome of write %d, which another build has logged, is not known here", seq))
@@ -99,7 +98,7 @@ func (f *outcomeChecker) checkRefusal(seq uint64, e *datanodepb.Entry, refusal e
 		return nil
 	case outcomes.Covers(f.recorded, seq):
 		return f.block(seq, e, fmt.Sprintf("the program refuses write %d, which was applied: %.200q", seq, refusal))
-	case f.build.agreesOn(e), f.isUnchecked(e) && !f.leaderLacksOutcomes, e.GetOutcomeIsConfirmed():
+	case f.build.agreesOn(e), f.isUnchecked(e) && !outcomes.InGap(f.recorded, seq), e.GetOutcomeIsConfirmed():
 		return nil
 	}
 	return f.block(seq, e, fmt.Sprintf("the program refuses write %d, which another build may have applied: %.200q", seq, refusal))
@@ -117,7 +116,11 @@ func (f *outcomeChecker) noteApplied(seq uint64, e *datanodepb.Entry) {
 	if e.GetOutcomeIsConfirmed() || f.build != nil && !f.build.agreesOn(e) {
 		f.unconfirmed = seq
 	}
-	if f.build == nil || e.GetBuild() == f.build.id || outcomes.Covers(f.recorded, seq) {
+}
+
+// noteDecided records that this build has given a write its outcome, if another one has logged it.
+func (f *outcomeChecker) noteDecided(seq uint64, e *datanodepb.Entry) {
+	if f.build == nil || e.GetBuild() == f.build.id || seq <= f.recorded.GetLastSequence() {
 		return
 	}
 	if len(f.decisions) == 0 { // one is enough, because no other build decides within a series

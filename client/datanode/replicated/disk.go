@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 
 	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/internal/outcomes"
 	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
@@ -126,15 +127,27 @@ func (b *diskBackend) followEngine(p *progress) error {
 	case !b.r.log.Has(applied) || !b.r.log.Has(p.applied):
 		err = fmt.Errorf("%w: it lacks some of the entries %d to %d", sharedlog.ErrDamaged, p.applied.Seq+1, applied.Seq)
 	default:
-		f := &outcomeChecker{recorded: b.r.history.Slice(p.applied.Seq, applied.Seq)}
-		err = p.replay(b.r.ctx, b.r.log.Read, applied.Seq, skipWrites, f)
-		b.r.lostOutcome.Store(f.lostOutcome)
+		err = b.skipTo(p, applied)
 	}
 	if err != nil && b.r.acceptsLoss() {
 		p.applied, p.refusals = applied, refusals{after: applied.Seq}
 		return cmp.Or(b.engine.sync(), b.saveHeader(p.freeze().header(), b.machine.Load()))
 	}
 	return err
+}
+
+// skipTo advances p to the entry applied, without the engine. The outcomes that the history lacks
+// become a gap in it.
+func (b *diskBackend) skipTo(p *progress, applied datanode.Position) error {
+	r := b.r
+	r.alignOutcomes(p.freeze())
+	f := &outcomeChecker{recorded: r.history.Slice(p.applied.Seq, applied.Seq)}
+	if err := p.replay(r.ctx, r.log.Read, applied.Seq, skipWrites, f); err != nil {
+		return err
+	}
+	r.lostOutcome.Store(f.lostOutcome)
+	r.history.Extend(outcomes.WithGap(r.history.Last().Seq, &datanodepb.Outcomes{AfterSequence: applied.Seq}), applied)
+	return nil
 }
 
 func (b *diskBackend) saveHeader(header *datanodepb.SnapshotHeader, m *openMachine) error {

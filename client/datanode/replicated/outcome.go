@@ -22,9 +22,8 @@ type outcomeState struct {
 	// The replica decides the entries up to ledThrough as the region leader, and those up to
 	// decideThrough because its leader names no outcomes for them.
 	ledThrough, decideThrough atomic.Uint64
-	// leaderLacksOutcomes and lostOutcome are as in the outcomeChecker.
-	leaderLacksOutcomes atomic.Bool
-	lostOutcome         atomic.Uint64
+	// lostOutcome is as in the outcomeChecker.
+	lostOutcome atomic.Uint64
 	// replayThrough and acceptThrough are for the outcomeChecker. They are set when the replica
 	// opens.
 	replayThrough, acceptThrough uint64
@@ -60,13 +59,12 @@ func (r *replica) applicable() uint64 {
 }
 
 // alignOutcomes makes the history fit a state that was just loaded, and its log.
-func (r *replica) alignOutcomes() {
+func (r *replica) alignOutcomes(state *frozenProgress) {
 	r.compareMu.Lock()
 	defer r.compareMu.Unlock()
 	if !r.log.Has(r.history.Last()) {
 		r.history.Reset()
 	}
-	state := r.current.Load()
 	r.history.Put(state.outcomes(0), state.applied)
 	raise(&r.unconfirmed, state.refusals.last())
 	raise(&r.committed, r.history.Last().Seq) // only committed entries have outcomes
@@ -116,6 +114,16 @@ func (r *replica) checkState(state, recorded *datanodepb.Outcomes) {
 	}
 }
 
+// checkHistory blocks the replica if the applied part of its history differs from the leader's
+// outcomes, or may differ. After a crash, a state knows fewer outcomes than the history.
+func (r *replica) checkHistory(theirs *datanodepb.Outcomes) {
+	own := r.history.Slice(theirs.GetAfterSequence(), r.applied().Seq)
+	r.checkState(own, theirs)
+	if seq := outcomes.FirstInDoubt(own, theirs); seq != 0 && !r.s.build.versions.IsDeclared() {
+		r.markInconsistent(*r.leaderBuild.Load(), fmt.Sprintf("two builds may have decided write %d, and a crash has lost one of the outcomes", seq))
+	}
+}
+
 // positionIn returns the last entry of o that the log has, up to matched.
 func (r *replica) positionIn(o *datanodepb.Outcomes, matched uint64) (datanode.Position, bool) {
 	return r.log.Position(min(o.GetLastSequence(), matched))
@@ -124,11 +132,11 @@ func (r *replica) positionIn(o *datanodepb.Outcomes, matched uint64) (datanode.P
 // adoptLeaderOutcomes records the outcomes in a request, for the entries up to matched. The caller
 // has checked the leader's epoch.
 func (r *replica) adoptLeaderOutcomes(request *datanodepb.AppendRequest, matched uint64) error {
-	theirs := request.GetOutcomes()
+	theirs := cmp.Or(request.GetOutcomesWithGaps(), request.GetOutcomes())
 	contacted := r.noteLeaderBuild(request.GetBuild())
 	r.ledThrough.Store(0)
 	r.decideThrough.Store(0)
-	r.leaderLacksOutcomes.Store(false)
+	known := r.history.Last().Seq
 	switch {
 	case theirs == nil: // from release 0.3.0
 		r.decideThrough.Store(matched)
@@ -136,15 +144,13 @@ func (r *replica) adoptLeaderOutcomes(request *datanodepb.AppendRequest, matched
 	case request.GetRecheckOutcomes():
 		r.decideThrough.Store(min(theirs.GetLastSequence(), matched))
 		return r.applyCommitted(matched)
-	case theirs.GetAfterSequence() > r.recordedThrough() && contacted: // a leader names all that it knows once it has noticed a restart
-		r.leaderLacksOutcomes.Store(true)
-		r.decideThrough.Store(min(theirs.GetAfterSequence(), matched))
-		if err := r.applySome(); err != nil {
-			return err
-		}
+	case theirs.GetAfterSequence() > known && !contacted: // the leader hasn't noticed the restart, and sends all next time
+		return nil
+	case theirs.GetAfterSequence() > known:
+		theirs = outcomes.WithGap(known, theirs)
 	}
 	last, ok := r.positionIn(theirs, matched)
-	if !ok || theirs.GetAfterSequence() > r.recordedThrough() {
+	if !ok {
 		return nil
 	}
 	if err := r.saveOverruledWrites(theirs, last.Seq); err != nil {
@@ -152,8 +158,8 @@ func (r *replica) adoptLeaderOutcomes(request *datanodepb.AppendRequest, matched
 	}
 	r.compareMu.Lock()
 	defer r.compareMu.Unlock()
-	known := r.history.Last().Seq
-	if r.history.Put(theirs, last) || last.Seq > known && r.mustKeepSuccesses(request, known) {
+	r.checkHistory(theirs)
+	if r.history.Adopt(theirs, last) || last.Seq > known && r.mustKeepSuccesses(request.GetBuild(), theirs, known) {
 		r.changesToSync.Add(1)
 	}
 	raise(&r.committed, last.Seq)
@@ -162,12 +168,12 @@ func (r *replica) adoptLeaderOutcomes(request *datanodepb.AppendRequest, matched
 	return nil
 }
 
-// mustKeepSuccesses reports whether a crash must not lose the outcomes in request that follow entry
+// mustKeepSuccesses reports whether a crash must not lose the outcomes of a leader that follow entry
 // after, even if none is a refusal. The next leader could refuse such a write without a record.
-func (r *replica) mustKeepSuccesses(request *datanodepb.AppendRequest, after uint64) bool {
-	buildsDiffer := !r.s.build.agreesWith(request.GetBuild(), datanode.DataVersions{})
+func (r *replica) mustKeepSuccesses(leaderBuild string, o *datanodepb.Outcomes, after uint64) bool {
+	buildsDiffer := !r.s.build.agreesWith(leaderBuild, datanode.DataVersions{})
 	mayBeMarked := after < max(r.replayThrough, r.lastMarked.Load())
-	return buildsDiffer || mayBeMarked || len(request.GetOutcomes().GetDecisions()) > 0
+	return buildsDiffer || mayBeMarked || len(o.GetDecisions()) > 0
 }
 
 // noteMarked must precede the storing of entries, the first of which follows entry after.
@@ -176,9 +182,6 @@ func (r *replica) noteMarked(after uint64, entries []*datanodepb.Entry) {
 		raise(&r.lastMarked, after+uint64(len(entries)))
 	}
 }
-
-// recordedThrough returns the last entry that needs no outcome from the leader.
-func (r *replica) recordedThrough() uint64 { return max(r.history.Last().Seq, r.applied().Seq) }
 
 // noteLeaderBuild reports whether this process has heard from a leader before.
 func (r *replica) noteLeaderBuild(name string) bool {

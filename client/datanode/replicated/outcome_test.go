@@ -79,7 +79,7 @@ func TestPowerFailureLosesNoAcknowledgedWrite(t *testing.T) {
 		c.must(c.write(disputed))
 		c.switchTo(strict, func(n *node) {
 			c.crashAll(n)
-			c.must(os.RemoveAll(filepath.Join(n.dir, journalFile)))
+			c.loseOutcomes(n)
 		}, c.nodes...)
 		c.wantUnavailable()
 		c.wantStatus("may have applied")
@@ -204,7 +204,7 @@ func TestEngineThatIsAheadGivesWayToItsSuccessor(t *testing.T) {
 				time.Sleep(500 * time.Millisecond)
 				c.kill(n)
 				if !recorded {
-					c.must(os.Remove(filepath.Join(n.dir, journalFile)))
+					c.loseOutcomes(n)
 				}
 				n.faults.set("Batch", nil)
 				c.net.Heal(n.ip)
@@ -226,7 +226,7 @@ func TestLeaderNamesOutcomesBeforeItsLog(t *testing.T) {
 		c.count(3, disputed)
 		withoutOutcomes := func(n *node) {
 			c.kill(n)
-			c.must(os.Remove(filepath.Join(n.dir, journalFile)))
+			c.loseOutcomes(n)
 		}
 		sameBuild := release{build: lenient.build, refusesFrom: 1}
 		c.switchTo(sameBuild, withoutOutcomes, c.nodes[0])

@@ -207,6 +207,7 @@ func (p *progress) record(e *datanodepb.Entry, seq uint64, w Write, f *outcomeCh
 	switch {
 	case w.Refusal == nil:
 		f.noteApplied(seq, e)
+		f.noteDecided(seq, e)
 	case errors.Is(w.Refusal, ErrEngineFailed):
 		return fmt.Errorf("%w: %w", errDiverged, w.Refusal) // the engine has stored a position without the write
 	case errors.Is(w.Refusal, errOutcomeLost):
@@ -218,6 +219,7 @@ func (p *progress) record(e *datanodepb.Entry, seq uint64, w Write, f *outcomeCh
 		outcome = writeids.Outcome{Kind: writeids.Refused, Data: []byte(strings.ToValidUTF8(w.Refusal.Error(), "?"))}
 		p.refusals.add(seq)
 		f.noteRefused(seq, w.Refusal, outcome.Data)
+		f.noteDecided(seq, e)
 	}
 	p.ids.Add(e.GetWriteId(), e.GetTimeMs(), outcome)
 	return nil

@@ -8,6 +8,7 @@ import (
 	"os"
 
 	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/internal/outcomes"
 	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
@@ -70,11 +71,12 @@ func (r *replica) admitEntries(entries []*datanodepb.Entry) error {
 
 // completeAppend applies entries, and adds the recorded outcomes to a response with an Ack.
 func (r *replica) completeAppend(request *datanodepb.AppendRequest, resp *datanodepb.AppendResponse) error {
-	if err := cmp.Or(r.applySome(), r.syncOutcomes()); err != nil {
+	// The first sync keeps an engine from getting ahead of an outcome that depends on the build.
+	if err := cmp.Or(r.syncOutcomes(), r.applySome(), r.syncOutcomes()); err != nil {
 		return err
 	}
 	matched := resp.GetAck().GetLogSequence()
-	resp.Outcomes = r.history.Slice(request.GetOutcomes().GetAfterSequence(), matched)
+	resp.Outcomes = outcomes.AfterLastGap(r.history.Slice(request.GetOutcomes().GetAfterSequence(), matched))
 	if r.blocked.Load() != nil {
 		r.log.Evict(matched)
 	}

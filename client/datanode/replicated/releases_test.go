@@ -149,11 +149,11 @@ func (c *releaseCluster) runNode(ctx context.Context, cfg Config) error {
 	case memoryKind:
 		return Run(ctx, cfg, r.newMachine)
 	case sharedKind:
-		store := storetest.Intercept(&c.store, func(_ context.Context, call storetest.Call) error {
+		store := storetest.Intercept(&c.store, func(ctx context.Context, call storetest.Call) error {
 			if c.nodes[cfg.ID-1].crashed.Load() {
 				return net.ErrClosed
 			}
-			return call.Do()
+			return c.gates[cfg.ID-1].Intercept(ctx, call)
 		})
 		return RunShared(ctx, cfg, store, r.newMachine)
 	}
@@ -251,8 +251,13 @@ func (c *releaseCluster) leaveWriteToSuccessor(n *node) {
 	go func() { written <- c.write(disputed) }()
 	<-refused
 	c.kill(n)
-	c.must(os.RemoveAll(filepath.Join(n.dir, journalFile)))
+	c.loseOutcomes(n)
 	c.must(<-written)
+}
+
+// loseOutcomes deletes the recorded outcomes of a node that doesn't run.
+func (c *releaseCluster) loseOutcomes(n *node) {
+	c.must(os.RemoveAll(filepath.Join(n.dir, journalFile)))
 }
 
 func (c *releaseCluster) wantRefused(by release) {

@@ -187,7 +187,7 @@ func (r *replica) alignLog() error {
 			return err
 		}
 	}
-	r.alignOutcomes()
+	r.alignOutcomes(r.current.Load())
 	return nil
 }
 

@@ -89,7 +89,7 @@ func (s *sender) sendEntries(ctx context.Context, after uint64) (*datanodepb.App
 	if !request.Complete && !s.Required {
 		s.r.pinLog(sendTimeout)
 	}
-	if s.known.recorded > 0 && s.known.incarnation != resp.Ack.GetIncarnation() { // it may have lost outcomes
+	if s.known.recorded > 0 && s.known.incarnation != resp.Ack.GetIncarnation() || lacksEarlierOutcomes(request, resp) { // as after a restart
 		s.known.recorded = 0
 		return &datanodepb.AppendResponse{RetrySequence: resp.Ack.GetLogSequence()}, nil
 	}
@@ -97,6 +97,14 @@ func (s *sender) sendEntries(ctx context.Context, after uint64) (*datanodepb.App
 	s.known.recorded = min(request.Outcomes.GetLastSequence(), cmp.Or(resp.GetOutcomes(), request.Outcomes).GetLastSequence())
 	s.r.noteFollower(s.Peer.GetId(), s.known)
 	return resp, nil
+}
+
+// lacksEarlierOutcomes reports whether a follower has not recorded the outcomes in request, because
+// it lacks those before them. Its Ack must not count as a confirmation.
+func lacksEarlierOutcomes(request *datanodepb.AppendRequest, resp *datanodepb.AppendResponse) bool {
+	sent := cmp.Or(request.GetOutcomesWithGaps(), request.GetOutcomes())
+	needed := min(sent.GetAfterSequence(), resp.GetAck().GetLogSequence())
+	return resp.GetBuild() != "" && !request.GetRecheckOutcomes() && resp.GetOutcomes().GetLastSequence() < needed
 }
 
 func (s *sender) newRequest(ctx context.Context, after uint64) (*datanodepb.AppendRequest, error) {
@@ -114,10 +122,14 @@ func (s *sender) newRequest(ctx context.Context, after uint64) (*datanodepb.Appe
 		return nil, err
 	}
 	last = after + uint64(len(entries))
+	unsent := r.history.Slice(s.known.recorded, last)
 	request := &datanodepb.AppendRequest{
 		Route: s.Route, PreviousEpoch: previous.Epoch, PreviousSequence: after, Entries: entries,
 		CommittedSequence: s.Committed, Complete: last == end,
-		Outcomes: r.history.Slice(s.known.recorded, last), LeaderPrevails: !s.InSync, Build: r.s.build.name,
+		Outcomes: outcomes.AfterLastGap(unsent), LeaderPrevails: !s.InSync, Build: r.s.build.name,
+	}
+	if unsent != request.Outcomes {
+		request.OutcomesWithGaps = unsent
 	}
 	if seq := r.systemRefusal.Load(); seq > r.confirmed.Load() && s.InSync && s.known.build == r.s.build.name {
 		request.RecheckOutcomes = outcomes.Covers(request.Outcomes, seq)

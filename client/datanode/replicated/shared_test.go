@@ -25,7 +25,7 @@ type sharedCluster struct {
 	*cluster
 	store storetest.Memory
 	// gates has the gate of each node.
-	gates [3]storetest.Gate
+	gates [4]storetest.Gate
 	// logObjects counts the creations in logs. loseResponses makes them hang once they are done.
 	logObjects    atomic.Int64
 	loseResponses atomic.Bool

@@ -1,24 +1,25 @@
 package outcomes
 
 import (
-	"slices"
-
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
-// minDecisions is the number of decisions that Trim keeps, for followers that have stored entries
-// but not applied them.
+// minDecisions is the number of decisions and gaps that Trim keeps, for followers that have stored
+// entries but not applied them.
 const minDecisions = 16
 
-// DeciderOf returns the build that has applied write seq. It returns "" if o names none, which
+// DeciderOf returns the build that has decided write seq. It returns "" if o names none, which
 // leaves the build that has logged the write.
-func DeciderOf(o *datanodepb.Outcomes, seq uint64) string {
+func DeciderOf(o *datanodepb.Outcomes, seq uint64) string { return decisionOf(o, seq).GetBuild() }
+
+// decisionOf returns the decision or the gap with entry seq, or nil.
+func decisionOf(o *datanodepb.Outcomes, seq uint64) *datanodepb.Decision {
 	for _, d := range o.GetDecisions() {
 		if d.GetAfterSequence() < seq && seq <= d.GetLastSequence() {
-			return d.GetBuild()
+			return d
 		}
 	}
-	return ""
+	return nil
 }
 
 // appendDecisions appends the parts of more that follow entry after, up to last. It joins
@@ -36,13 +37,4 @@ func appendDecisions(to, more []*datanodepb.Decision, after, last uint64) []*dat
 		}
 	}
 	return to
-}
-
-// trimDecisions drops the decisions up to entry seq, but keeps the last minDecisions.
-func trimDecisions(all []*datanodepb.Decision, seq uint64) []*datanodepb.Decision {
-	count := 0
-	for count < len(all)-minDecisions && all[count].GetLastSequence() <= seq {
-		count++
-	}
-	return slices.Delete(all, 0, count)
 }

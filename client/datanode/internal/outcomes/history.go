@@ -52,7 +52,7 @@ func Within(seqs []uint64, after, last uint64) []uint64 {
 
 // Covers reports whether o has the outcome of entry seq.
 func Covers(o *datanodepb.Outcomes, seq uint64) bool {
-	return o.GetAfterSequence() < seq && seq <= o.GetLastSequence()
+	return o.GetAfterSequence() < seq && seq <= o.GetLastSequence() && !InGap(o, seq)
 }
 
 // IsRefused reports whether o has entry seq as refused.
@@ -74,7 +74,7 @@ func MessageOf(o *datanodepb.Outcomes, seq uint64) ([]byte, bool) {
 func FirstApplied(refusing, other *datanodepb.Outcomes) uint64 {
 	last := min(refusing.GetLastSequence(), other.GetLastSequence())
 	for _, seq := range Within(refusing.GetRefusedSequences(), other.GetAfterSequence(), last) {
-		if !IsRefused(other, seq) {
+		if Covers(other, seq) && !IsRefused(other, seq) {
 			return seq
 		}
 	}
@@ -83,12 +83,15 @@ func FirstApplied(refusing, other *datanodepb.Outcomes) uint64 {
 
 // FirstDifference returns the first entry for which a and b have different outcomes, or 0.
 func FirstDifference(a, b *datanodepb.Outcomes) uint64 {
-	first := FirstApplied(a, b)
-	second := FirstApplied(b, a)
-	if first == 0 || second == 0 {
-		return first + second
+	return firstOf(FirstApplied(a, b), FirstApplied(b, a))
+}
+
+// firstOf returns the earlier of two entries, of which 0 stands for none.
+func firstOf(a, b uint64) uint64 {
+	if a == 0 || b == 0 {
+		return a + b
 	}
-	return min(first, second)
+	return min(a, b)
 }
 
 // Last returns the last entry of the range.
@@ -132,13 +135,34 @@ func (h *History) countMessagesThrough(seq uint64) int {
 func (h *History) Put(o *datanodepb.Outcomes, last datanode.Position) (notable bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	differs := FirstDifference(o, h.slice(o.GetAfterSequence(), last.Seq))
-	if differs == 0 {
+	return h.replaceFrom(FirstDifference(o, h.slice(o.GetAfterSequence(), last.Seq)), o, last)
+}
+
+// Adopt is Put for the outcomes of a region leader. It also takes those that precede the range or
+// fill a gap, and a gap that puts an outcome in doubt.
+func (h *History) Adopt(o *datanodepb.Outcomes, last datanode.Position) (notable bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if o.GetAfterSequence() < h.after && h.after <= last.Seq {
+		return h.replaceFrom(o.GetAfterSequence()+1, o, last)
+	}
+	own := h.slice(o.GetAfterSequence(), last.Seq)
+	return h.replaceFrom(firstOf(FirstDifference(o, own), firstOf(firstFilled(own, o), FirstInDoubt(own, o))), o, last)
+}
+
+// replaceFrom takes the outcomes in o from the entry first up to last. If first is 0, it only takes
+// those that follow the range.
+func (h *History) replaceFrom(first uint64, o *datanodepb.Outcomes, last datanode.Position) (notable bool) {
+	if first == 0 {
 		return h.extend(o, last)
 	}
 	later := h.slice(last.Seq, h.last.Seq)
 	end := h.last
-	h.truncate(datanode.Position{Seq: differs - 1})
+	if kept := (datanode.Position{Seq: first - 1}); kept.Seq < h.after {
+		h.reset(kept)
+	} else {
+		h.truncate(kept)
+	}
 	h.extend(o, last)
 	h.extend(later, end)
 	return true
@@ -213,10 +237,13 @@ func (h *History) Trim(seq uint64, minRefusals int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if count := min(len(Within(h.refused, 0, seq)), len(h.refused)-minRefusals); count > 0 {
-		h.after = h.refused[count-1]
+		h.after = max(h.after, h.refused[count-1])
 		h.refused = slices.Clone(h.refused[count:])
 	}
-	h.decisions = trimDecisions(h.decisions, seq)
+	for len(h.decisions) > minDecisions && h.decisions[0].GetLastSequence() <= seq {
+		h.after = max(h.after, h.decisions[0].GetLastSequence())
+		h.decisions = slices.Delete(h.decisions, 0, 1)
+	}
 	expired := 0
 	for expired < len(h.messages) && time.Since(h.messages[expired].recordedAt) > writeids.Lifetime {
 		expired++

@@ -185,8 +185,11 @@ type AppendRequest struct {
 	Build string `protobuf:"bytes,9,opt,name=build,proto3" json:"build,omitempty"`
 	// A refusal in outcomes may be a local fault, so the follower decides these entries by itself.
 	RecheckOutcomes bool `protobuf:"varint,10,opt,name=recheck_outcomes,json=recheckOutcomes,proto3" json:"recheck_outcomes,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// If set, it replaces outcomes. That field begins after the last gap, because release 0.4.0 knows
+	// no gaps.
+	OutcomesWithGaps *Outcomes `protobuf:"bytes,11,opt,name=outcomes_with_gaps,json=outcomesWithGaps,proto3" json:"outcomes_with_gaps,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *AppendRequest) Reset() {
@@ -289,6 +292,13 @@ func (x *AppendRequest) GetRecheckOutcomes() bool {
 	return false
 }
 
+func (x *AppendRequest) GetOutcomesWithGaps() *Outcomes {
+	if x != nil {
+		return x.OutcomesWithGaps
+	}
+	return nil
+}
+
 type AppendResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Absent if the follower lacks the previous entry.
@@ -297,7 +307,7 @@ type AppendResponse struct {
 	RetrySequence uint64 `protobuf:"varint,2,opt,name=retry_sequence,json=retrySequence,proto3" json:"retry_sequence,omitempty"`
 	// Without ack: the follower has applied entries that the leader lacks.
 	NeedsSnapshot bool `protobuf:"varint,3,opt,name=needs_snapshot,json=needsSnapshot,proto3" json:"needs_snapshot,omitempty"`
-	// The follower's outcomes, from the same entry on as those of the request.
+	// The follower's outcomes, from the same entry on as those of the request, and after its last gap.
 	Outcomes *Outcomes `protobuf:"bytes,4,opt,name=outcomes,proto3" json:"outcomes,omitempty"`
 	// Without ack: the outcomes differ, and a follower of release 0.4.0 waits to be rebuilt.
 	Diverged bool `protobuf:"varint,5,opt,name=diverged,proto3" json:"diverged,omitempty"`
@@ -397,7 +407,7 @@ type Outcomes struct {
 	RefusedSequences []uint64 `protobuf:"varint,3,rep,packed,name=refused_sequences,json=refusedSequences,proto3" json:"refused_sequences,omitempty"`
 	// The messages of recent refusals, for retries. In rising order.
 	Refusals []*Refusal `protobuf:"bytes,4,rep,name=refusals,proto3" json:"refusals,omitempty"`
-	// In rising order. The other applied writes were decided by the build that has logged them.
+	// In rising order. The other writes were decided by the build that has logged them.
 	Decisions     []*Decision `protobuf:"bytes,5,rep,name=decisions,proto3" json:"decisions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -468,13 +478,14 @@ func (x *Outcomes) GetDecisions() []*Decision {
 	return nil
 }
 
-// Decision names the build that has applied the writes of a range, such as that of a new region
+// Decision names the build that has decided the writes of a range, such as that of a new region
 // leader that has found them in its log.
 type Decision struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	AfterSequence uint64                 `protobuf:"varint,1,opt,name=after_sequence,json=afterSequence,proto3" json:"after_sequence,omitempty"`
 	LastSequence  uint64                 `protobuf:"varint,2,opt,name=last_sequence,json=lastSequence,proto3" json:"last_sequence,omitempty"`
-	Build         string                 `protobuf:"bytes,3,opt,name=build,proto3" json:"build,omitempty"`
+	// Empty for a gap: a crash has lost the outcomes of the range, or the leader has none for it.
+	Build         string `protobuf:"bytes,3,opt,name=build,proto3" json:"build,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1456,7 +1467,7 @@ const file_metasrv_datanode_v1_kit_proto_rawDesc = "" +
 	"\x05build\x18\n" +
 	" \x01(\aR\x05build\x12!\n" +
 	"\fdata_version\x18\v \x01(\rR\vdataVersion\x120\n" +
-	"\x14outcome_is_confirmed\x18\f \x01(\bR\x12outcomeIsConfirmed\"\xbb\x03\n" +
+	"\x14outcome_is_confirmed\x18\f \x01(\bR\x12outcomeIsConfirmed\"\x88\x04\n" +
 	"\rAppendRequest\x120\n" +
 	"\x05route\x18\x01 \x01(\v2\x1a.metasrv.datanode.v1.RouteR\x05route\x12%\n" +
 	"\x0eprevious_epoch\x18\x02 \x01(\x04R\rpreviousEpoch\x12+\n" +
@@ -1468,7 +1479,8 @@ const file_metasrv_datanode_v1_kit_proto_rawDesc = "" +
 	"\x0fleader_prevails\x18\b \x01(\bR\x0eleaderPrevails\x12\x14\n" +
 	"\x05build\x18\t \x01(\tR\x05build\x12)\n" +
 	"\x10recheck_outcomes\x18\n" +
-	" \x01(\bR\x0frecheckOutcomes\"\xba\x02\n" +
+	" \x01(\bR\x0frecheckOutcomes\x12K\n" +
+	"\x12outcomes_with_gaps\x18\v \x01(\v2\x1d.metasrv.datanode.v1.OutcomesR\x10outcomesWithGaps\"\xba\x02\n" +
 	"\x0eAppendResponse\x12*\n" +
 	"\x03ack\x18\x01 \x01(\v2\x18.metasrv.datanode.v1.AckR\x03ack\x12%\n" +
 	"\x0eretry_sequence\x18\x02 \x01(\x04R\rretrySequence\x12%\n" +
@@ -1608,39 +1620,40 @@ var file_metasrv_datanode_v1_kit_proto_depIdxs = []int32{
 	20, // 1: metasrv.datanode.v1.AppendRequest.route:type_name -> metasrv.datanode.v1.Route
 	0,  // 2: metasrv.datanode.v1.AppendRequest.entries:type_name -> metasrv.datanode.v1.Entry
 	3,  // 3: metasrv.datanode.v1.AppendRequest.outcomes:type_name -> metasrv.datanode.v1.Outcomes
-	21, // 4: metasrv.datanode.v1.AppendResponse.ack:type_name -> metasrv.datanode.v1.Ack
-	3,  // 5: metasrv.datanode.v1.AppendResponse.outcomes:type_name -> metasrv.datanode.v1.Outcomes
-	22, // 6: metasrv.datanode.v1.AppendResponse.data_versions:type_name -> metasrv.v1.DataVersionRange
-	5,  // 7: metasrv.datanode.v1.Outcomes.refusals:type_name -> metasrv.datanode.v1.Refusal
-	4,  // 8: metasrv.datanode.v1.Outcomes.decisions:type_name -> metasrv.datanode.v1.Decision
-	3,  // 9: metasrv.datanode.v1.OutcomeRecord.outcomes:type_name -> metasrv.datanode.v1.Outcomes
-	20, // 10: metasrv.datanode.v1.InstallRequest.route:type_name -> metasrv.datanode.v1.Route
-	20, // 11: metasrv.datanode.v1.FetchRequest.route:type_name -> metasrv.datanode.v1.Route
-	22, // 12: metasrv.datanode.v1.FetchRequest.data_versions:type_name -> metasrv.v1.DataVersionRange
-	12, // 13: metasrv.datanode.v1.SnapshotHeader.writes:type_name -> metasrv.datanode.v1.AppliedWrite
-	19, // 14: metasrv.datanode.v1.SnapshotHeader.schema:type_name -> metasrv.v1.TableSchema
-	3,  // 15: metasrv.datanode.v1.SnapshotHeader.outcomes:type_name -> metasrv.datanode.v1.Outcomes
-	14, // 16: metasrv.datanode.v1.SnapshotHeader.sources:type_name -> metasrv.datanode.v1.LogPosition
-	23, // 17: metasrv.datanode.v1.ReplicaRecord.table:type_name -> metasrv.v1.Table
-	24, // 18: metasrv.datanode.v1.ReplicaRecord.config:type_name -> metasrv.v1.RegionConfig
-	25, // 19: metasrv.datanode.v1.ReplicaRecord.role:type_name -> metasrv.v1.ReplicaRole
-	26, // 20: metasrv.datanode.v1.Rows.rows:type_name -> metasrv.datanode.v1.Row
-	0,  // 21: metasrv.datanode.v1.Entries.entries:type_name -> metasrv.datanode.v1.Entry
-	18, // 22: metasrv.datanode.v1.LogManifest.logs:type_name -> metasrv.datanode.v1.LogManifest.Log
-	14, // 23: metasrv.datanode.v1.LogManifest.Log.end:type_name -> metasrv.datanode.v1.LogPosition
-	1,  // 24: metasrv.datanode.v1.Replication.Append:input_type -> metasrv.datanode.v1.AppendRequest
-	7,  // 25: metasrv.datanode.v1.Replication.Install:input_type -> metasrv.datanode.v1.InstallRequest
-	27, // 26: metasrv.datanode.v1.Replication.AppendStream:input_type -> metasrv.datanode.v1.Calls
-	9,  // 27: metasrv.datanode.v1.Replication.Fetch:input_type -> metasrv.datanode.v1.FetchRequest
-	2,  // 28: metasrv.datanode.v1.Replication.Append:output_type -> metasrv.datanode.v1.AppendResponse
-	8,  // 29: metasrv.datanode.v1.Replication.Install:output_type -> metasrv.datanode.v1.InstallResponse
-	27, // 30: metasrv.datanode.v1.Replication.AppendStream:output_type -> metasrv.datanode.v1.Calls
-	10, // 31: metasrv.datanode.v1.Replication.Fetch:output_type -> metasrv.datanode.v1.FetchResponse
-	28, // [28:32] is the sub-list for method output_type
-	24, // [24:28] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	3,  // 4: metasrv.datanode.v1.AppendRequest.outcomes_with_gaps:type_name -> metasrv.datanode.v1.Outcomes
+	21, // 5: metasrv.datanode.v1.AppendResponse.ack:type_name -> metasrv.datanode.v1.Ack
+	3,  // 6: metasrv.datanode.v1.AppendResponse.outcomes:type_name -> metasrv.datanode.v1.Outcomes
+	22, // 7: metasrv.datanode.v1.AppendResponse.data_versions:type_name -> metasrv.v1.DataVersionRange
+	5,  // 8: metasrv.datanode.v1.Outcomes.refusals:type_name -> metasrv.datanode.v1.Refusal
+	4,  // 9: metasrv.datanode.v1.Outcomes.decisions:type_name -> metasrv.datanode.v1.Decision
+	3,  // 10: metasrv.datanode.v1.OutcomeRecord.outcomes:type_name -> metasrv.datanode.v1.Outcomes
+	20, // 11: metasrv.datanode.v1.InstallRequest.route:type_name -> metasrv.datanode.v1.Route
+	20, // 12: metasrv.datanode.v1.FetchRequest.route:type_name -> metasrv.datanode.v1.Route
+	22, // 13: metasrv.datanode.v1.FetchRequest.data_versions:type_name -> metasrv.v1.DataVersionRange
+	12, // 14: metasrv.datanode.v1.SnapshotHeader.writes:type_name -> metasrv.datanode.v1.AppliedWrite
+	19, // 15: metasrv.datanode.v1.SnapshotHeader.schema:type_name -> metasrv.v1.TableSchema
+	3,  // 16: metasrv.datanode.v1.SnapshotHeader.outcomes:type_name -> metasrv.datanode.v1.Outcomes
+	14, // 17: metasrv.datanode.v1.SnapshotHeader.sources:type_name -> metasrv.datanode.v1.LogPosition
+	23, // 18: metasrv.datanode.v1.ReplicaRecord.table:type_name -> metasrv.v1.Table
+	24, // 19: metasrv.datanode.v1.ReplicaRecord.config:type_name -> metasrv.v1.RegionConfig
+	25, // 20: metasrv.datanode.v1.ReplicaRecord.role:type_name -> metasrv.v1.ReplicaRole
+	26, // 21: metasrv.datanode.v1.Rows.rows:type_name -> metasrv.datanode.v1.Row
+	0,  // 22: metasrv.datanode.v1.Entries.entries:type_name -> metasrv.datanode.v1.Entry
+	18, // 23: metasrv.datanode.v1.LogManifest.logs:type_name -> metasrv.datanode.v1.LogManifest.Log
+	14, // 24: metasrv.datanode.v1.LogManifest.Log.end:type_name -> metasrv.datanode.v1.LogPosition
+	1,  // 25: metasrv.datanode.v1.Replication.Append:input_type -> metasrv.datanode.v1.AppendRequest
+	7,  // 26: metasrv.datanode.v1.Replication.Install:input_type -> metasrv.datanode.v1.InstallRequest
+	27, // 27: metasrv.datanode.v1.Replication.AppendStream:input_type -> metasrv.datanode.v1.Calls
+	9,  // 28: metasrv.datanode.v1.Replication.Fetch:input_type -> metasrv.datanode.v1.FetchRequest
+	2,  // 29: metasrv.datanode.v1.Replication.Append:output_type -> metasrv.datanode.v1.AppendResponse
+	8,  // 30: metasrv.datanode.v1.Replication.Install:output_type -> metasrv.datanode.v1.InstallResponse
+	27, // 31: metasrv.datanode.v1.Replication.AppendStream:output_type -> metasrv.datanode.v1.Calls
+	10, // 32: metasrv.datanode.v1.Replication.Fetch:output_type -> metasrv.datanode.v1.FetchResponse
+	29, // [29:33] is the sub-list for method output_type
+	25, // [25:29] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_datanode_v1_kit_proto_init() }
