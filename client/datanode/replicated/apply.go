@@ -81,7 +81,7 @@ func (r *replica) applySome() error {
 func (r *replica) applyAndEndTurn() error {
 	var work func()
 	entries, err := r.applyBatch()
-	if err != nil {
+	if err != nil && !errors.Is(err, errNoIntent) {
 		err = r.fail(err)
 	} else if len(entries) > 0 {
 		work = r.backend.afterApply(entries)
@@ -117,6 +117,11 @@ func (r *replica) applyBatch() ([]*datanodepb.Entry, error) {
 	f.leads = last <= r.ledThrough.Load()
 	f.replayThrough = r.replayThrough
 	f.acceptThrough = r.acceptThrough
+	if f.leads {
+		if err := r.recordIntent(entries, last); err != nil {
+			return nil, err
+		}
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	err = r.progress.apply(entries, r.backend.apply, f)

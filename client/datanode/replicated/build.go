@@ -72,6 +72,11 @@ func (b *build) agreesOn(e *datanodepb.Entry) bool {
 	return e.GetBuild() == b.id || e.GetDataVersion() != 0 || b.versions.IsDeclared()
 }
 
+// isOtherThanAuthorOf reports whether an entry names another build as the one that has logged it.
+func (b *build) isOtherThanAuthorOf(e *datanodepb.Entry) bool {
+	return e.GetBuild() != 0 && e.GetBuild() != b.id
+}
+
 // agreesWith is agreesOn for all entries of a peer.
 func (b *build) agreesWith(peer string, versions datanode.DataVersions) bool {
 	return peer == b.name || versions.IsDeclared() || b.versions.IsDeclared()

@@ -36,8 +36,6 @@ type outcomeChecker struct {
 	// unconfirmed is the last entry whose outcome all in-sync replicas must record before a client
 	// learns it. systemRefusal is the last refusal that may be a local fault.
 	unconfirmed, systemRefusal uint64
-	// lostOutcome is the last skipped write that another build may have decided otherwise.
-	lostOutcome uint64
 }
 
 // checkVersion returns a blockage unless the program can apply entry seq under a data version.
@@ -57,26 +55,33 @@ func (f *outcomeChecker) needsOwnBatch(seq uint64, e *datanodepb.Entry) bool {
 		return false
 	}
 	if outcomes.Covers(f.recorded, seq) {
-		decider := outcomes.DeciderOf(f.recorded, seq)
-		mayDisagree := !f.build.agreesOn(e) || decider != "" && !f.build.agreesWith(decider, datanode.DataVersions{})
-		return f.stopsAtOnce || mayDisagree || seq <= f.replayThrough
+		return f.stopsAtOnce || !f.decidesAlike(seq, e) || seq <= f.replayThrough
 	}
-	return f.stopsAtOnce || !f.build.agreesOn(e) || f.waits
+	return f.stopsAtOnce || !f.decidesAlike(seq, e) || f.waits
+}
+
+// decidesAlike reports whether this build agrees with the one that has decided a write, or else
+// with the one that has logged it.
+func (f *outcomeChecker) decidesAlike(seq uint64, e *datanodepb.Entry) bool {
+	if decider := outcomes.DeciderOf(f.recorded, seq); decider != "" {
+		return f.build.agreesWith(decider, datanode.DataVersions{})
+	}
+	return f.build.agreesOn(e)
 }
 
 // isUnchecked reports whether the program's own outcome of e counts, if none is recorded. Release
 // 0.4.0 has recorded nothing, so a refusal of its entries can't be told from an ordinary one.
-func (f *outcomeChecker) isUnchecked(e *datanodepb.Entry) bool {
-	return f.build == nil || f.build.agreesOn(e) || e.GetBuild() == 0
+func (f *outcomeChecker) isUnchecked(seq uint64, e *datanodepb.Entry) bool {
+	return f.build == nil || f.decidesAlike(seq, e) || e.GetBuild() == 0
 }
 
 // checkKnown returns a blockage if only the region leader can know the outcome of a write.
 func (f *outcomeChecker) checkKnown(seq uint64, e *datanodepb.Entry) error {
 	mayDecide := f.leads && !outcomes.InGap(f.recorded, seq) // some replica has decided the writes in a gap
-	if mayDecide || f.isUnchecked(e) && !f.waits || outcomes.Covers(f.recorded, seq) || seq <= f.acceptThrough {
+	if mayDecide || f.isUnchecked(seq, e) && !f.waits || outcomes.Covers(f.recorded, seq) || seq <= f.acceptThrough {
 		return nil
 	}
-	return f.block(seq, e, fmt.Sprintf("the outcome of write %d, which another build has logged, is not known here", seq))
+	return f.block(seq, e, fmt.Sprintf("the outcome of write %d, which another build has decided, is not known here", seq))
 }
 
 // recordedRefusal returns the error with which a write was refused, or nil.
@@ -98,7 +103,7 @@ func (f *outcomeChecker) checkRefusal(seq uint64, e *datanodepb.Entry, refusal e
 		return nil
 	case outcomes.Covers(f.recorded, seq):
 		return f.block(seq, e, fmt.Sprintf("the program refuses write %d, which was applied: %.200q", seq, refusal))
-	case f.build.agreesOn(e), f.isUnchecked(e) && !outcomes.InGap(f.recorded, seq), e.GetOutcomeIsConfirmed():
+	case f.decidesAlike(seq, e), f.isUnchecked(seq, e) && !outcomes.InGap(f.recorded, seq), e.GetOutcomeIsConfirmed():
 		return nil
 	}
 	return f.block(seq, e, fmt.Sprintf("the program refuses write %d, which another build may have applied: %.200q", seq, refusal))
@@ -120,24 +125,13 @@ func (f *outcomeChecker) noteApplied(seq uint64, e *datanodepb.Entry) {
 
 // noteDecided records that this build has given a write its outcome, if another one has logged it.
 func (f *outcomeChecker) noteDecided(seq uint64, e *datanodepb.Entry) {
-	if f.build == nil || e.GetBuild() == f.build.id || seq <= f.recorded.GetLastSequence() {
+	if f.build == nil || !f.build.isOtherThanAuthorOf(e) || seq <= f.recorded.GetLastSequence() {
 		return
 	}
 	if len(f.decisions) == 0 { // one is enough, because no other build decides within a series
 		f.decisions = []*datanodepb.Decision{{AfterSequence: seq - 1, Build: f.build.name}}
 	}
 	f.decisions[0].LastSequence = seq
-}
-
-// noteSkipped reports whether the outcome of a write that was not given to the machine is unknown.
-func (f *outcomeChecker) noteSkipped(seq uint64, e *datanodepb.Entry) bool {
-	if outcomes.Covers(f.recorded, seq) {
-		return false
-	}
-	if e.GetOutcomeIsConfirmed() {
-		f.lostOutcome = seq
-	}
-	return true
 }
 
 func (f *outcomeChecker) noteRefused(seq uint64, refusal error, message []byte) {

@@ -14,7 +14,6 @@ import (
 	"sync/atomic"
 
 	"github.com/metasrv/metasrv/client/datanode"
-	"github.com/metasrv/metasrv/client/datanode/internal/outcomes"
 	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
@@ -145,8 +144,8 @@ func (b *diskBackend) skipTo(p *progress, applied datanode.Position) error {
 	if err := p.replay(r.ctx, r.log.Read, applied.Seq, skipWrites, f); err != nil {
 		return err
 	}
-	r.lostOutcome.Store(f.lostOutcome)
-	r.history.Extend(outcomes.WithGap(r.history.Last().Seq, &datanodepb.Outcomes{AfterSequence: applied.Seq}), applied)
+	r.history.AddGap(applied)
+	r.changesToSync.Add(1)
 	return nil
 }
 

@@ -124,6 +124,9 @@ func (s *storage) shortenEngineLog() error {
 func (s *storage) checkpoint(replicas ...*replica) error {
 	var saves []func() error
 	for _, r := range replicas {
+		if err := r.syncOutcomes(); err != nil { // a gap can't be found again after the checkpoint
+			return err
+		}
 		if r.applied().Seq > r.checkpointSeq.Load() {
 			saves = append(saves, r.backend.(*diskBackend).beginCheckpoint())
 		}

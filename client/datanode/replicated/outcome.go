@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -14,6 +15,9 @@ import (
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
+// errNoIntent leaves the replica intact. It applies the entries once the disk works again.
+var errNoIntent = errors.New("the replica can't record that it decides the writes of another build")
+
 // outcomeState has the outcomes that a replica has recorded, and says which ones it may decide.
 type outcomeState struct {
 	history *outcomes.History
@@ -22,8 +26,6 @@ type outcomeState struct {
 	// The replica decides the entries up to ledThrough as the region leader, and those up to
 	// decideThrough because its leader names no outcomes for them.
 	ledThrough, decideThrough atomic.Uint64
-	// lostOutcome is as in the outcomeChecker.
-	lostOutcome atomic.Uint64
 	// replayThrough and acceptThrough are for the outcomeChecker. They are set when the replica
 	// opens.
 	replayThrough, acceptThrough uint64
@@ -70,6 +72,31 @@ func (r *replica) alignOutcomes(state *frozenProgress) {
 	raise(&r.committed, r.history.Last().Seq) // only committed entries have outcomes
 }
 
+// recordIntent must precede the deciding of entries, the last of which is last. An engine may keep
+// their effects through a crash that loses their outcomes. The gap must then name this build.
+func (r *replica) recordIntent(entries []*datanodepb.Entry, last uint64) error {
+	after := last - uint64(len(entries))
+	unrecorded := entries[min(max(r.history.Last().Seq, after), last)-after:]
+	build := &r.s.build
+	if r.s.storage.engine == nil || build.versions.IsDeclared() || !slices.ContainsFunc(unrecorded, build.isOtherThanAuthorOf) {
+		return nil
+	}
+	r.history.Intend(build.name, last)
+	r.changesToSync.Add(1)
+	if err := r.syncOutcomes(); err != nil {
+		return fmt.Errorf("%w: %w", errNoIntent, err)
+	}
+	return nil
+}
+
+// withdrawIntent ends the intent of an earlier process, before this one decides otherwise.
+func (r *replica) withdrawIntent() {
+	if r.history.Withdraw() {
+		r.changesToSync.Add(1)
+		_ = r.syncOutcomes() // it is repeated, and a full disk must not end the start
+	}
+}
+
 // publishState records the outcomes of the entries that were just applied, and then lets requests
 // see the state. r.mu is held.
 func (r *replica) publishState(f *outcomeChecker, blocked *blockage) {
@@ -109,17 +136,14 @@ func (r *replica) checkState(state, recorded *datanodepb.Outcomes) {
 	if seq := outcomes.FirstDifference(state, recorded); seq != 0 {
 		r.markInconsistent(leader, fmt.Sprintf("write %d had another outcome here than on the region leader", seq))
 	}
-	if seq := r.lostOutcome.Load(); outcomes.Covers(recorded, seq) {
-		r.markInconsistent(leader, fmt.Sprintf("a crash has lost the outcome that write %d had here, and another build may have decided it", seq))
-	}
 }
 
 // checkHistory blocks the replica if the applied part of its history differs from the leader's
-// outcomes, or may differ. After a crash, a state knows fewer outcomes than the history.
+// outcomes, or if any part may differ. After a crash, a state knows fewer outcomes than the history.
 func (r *replica) checkHistory(theirs *datanodepb.Outcomes) {
-	own := r.history.Slice(theirs.GetAfterSequence(), r.applied().Seq)
-	r.checkState(own, theirs)
-	if seq := outcomes.FirstInDoubt(own, theirs); seq != 0 && !r.s.build.versions.IsDeclared() {
+	after := theirs.GetAfterSequence()
+	r.checkState(r.history.Slice(after, r.applied().Seq), theirs)
+	if seq := outcomes.FirstInDoubt(r.history.Slice(after, math.MaxUint64), theirs); seq != 0 && !r.s.build.versions.IsDeclared() {
 		r.markInconsistent(*r.leaderBuild.Load(), fmt.Sprintf("two builds may have decided write %d, and a crash has lost one of the outcomes", seq))
 	}
 }

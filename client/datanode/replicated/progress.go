@@ -11,6 +11,7 @@ import (
 
 	"github.com/metasrv/metasrv/catalog/schema"
 	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/internal/outcomes"
 	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
 	"github.com/metasrv/metasrv/client/datanode/internal/writeids"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
@@ -212,7 +213,7 @@ func (p *progress) record(e *datanodepb.Entry, seq uint64, w Write, f *outcomeCh
 		return fmt.Errorf("%w: %w", errDiverged, w.Refusal) // the engine has stored a position without the write
 	case errors.Is(w.Refusal, errOutcomeLost):
 		outcome = writeids.Outcome{Kind: writeids.Unknown}
-		if f.noteSkipped(seq, e) {
+		if !outcomes.Covers(f.recorded, seq) {
 			p.refusals.after = seq
 		}
 	default:

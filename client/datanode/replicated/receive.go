@@ -190,7 +190,6 @@ func (r *replica) install(end datanode.Position, epoch uint64, replace func() er
 // replaceState installs a snapshot. The caller has the turn, and holds r.tailMu.
 func (r *replica) replaceState(replace func() error) error {
 	err := replace()
-	r.lostOutcome.Store(0)
 	blocked := asBlockage(err)
 	if err == nil || blocked != nil {
 		err = errors.Join(r.alignLog(), r.lastHash.store(datanode.StateHash{}), os.RemoveAll(r.path(divergedFile)))

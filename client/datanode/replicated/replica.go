@@ -158,6 +158,7 @@ func (r *replica) open() error {
 	}
 	err = errors.Join(r.alignLog(), os.RemoveAll(r.path(legacySourcesDir)))
 	r.replayThrough = r.LogEnd().Seq
+	r.withdrawIntent()
 	return err
 }
 

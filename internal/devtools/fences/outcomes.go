@@ -7,7 +7,7 @@ var outcomeChecks = []safetyCheck{
 	outcomeCheck("the refusal of an applied write blocks a replica", "checker.go", "TestStricterReleaseAfterACrashWaitsForTheOldOne",
 		"case f.build == nil, seq <= f.acceptThrough,", "case true, seq <= f.acceptThrough,"),
 	outcomeCheck("a build refuses no unrecorded write of another build", "checker.go", "TestPowerFailureLosesNoAcknowledgedWrite",
-		"case f.build.agreesOn(e), f.isUnchecked(e) &&", "case true, f.isUnchecked(e) &&"),
+		"case f.decidesAlike(seq, e), f.isUnchecked", "case true, f.isUnchecked"),
 	outcomeCheck("followers of other builds record an outcome before a client sees it", "outcome.go", "TestFailoverToAnotherBuildKeepsEachOutcome",
 		"if needed <= r.confirmed.Load() {", "if true || needed <= r.confirmed.Load() {"),
 	outcomeCheck("a follower of the same build syncs a confirmed outcome", "outcome.go", "TestFollowerOfTheSameBuildKeepsAConfirmedOutcome",

@@ -23,18 +23,23 @@ func decisionOf(o *datanodepb.Outcomes, seq uint64) *datanodepb.Decision {
 }
 
 // appendDecisions appends the parts of more that follow entry after, up to last. It joins
-// neighbours of the same build, and changes no element of more.
+// neighbours that say the same, and changes no element of more.
 func appendDecisions(to, more []*datanodepb.Decision, after, last uint64) []*datanodepb.Decision {
 	for _, d := range more {
 		part := &datanodepb.Decision{AfterSequence: max(after, d.GetAfterSequence()), LastSequence: min(last, d.GetLastSequence()), Build: d.GetBuild()}
+		part.IsGap = d.GetIsGap()
 		if part.GetAfterSequence() >= part.GetLastSequence() {
 			continue
 		}
-		if i := len(to) - 1; i >= 0 && to[i].GetLastSequence() == part.GetAfterSequence() && to[i].GetBuild() == part.GetBuild() {
+		if i := len(to) - 1; i >= 0 && continues(to[i], part) {
 			to[i].LastSequence = part.GetLastSequence()
 		} else {
 			to = append(to, part)
 		}
 	}
 	return to
+}
+
+func continues(first, next *datanodepb.Decision) bool {
+	return first.GetLastSequence() == next.GetAfterSequence() && first.GetBuild() == next.GetBuild() && first.GetIsGap() == next.GetIsGap()
 }

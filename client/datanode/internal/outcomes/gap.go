@@ -3,19 +3,17 @@ package outcomes
 import (
 	"slices"
 
+	"github.com/metasrv/metasrv/client/datanode"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
-// isGap reports whether d stands for entries whose outcomes are unknown. d may be nil.
-func isGap(d *datanodepb.Decision) bool { return d != nil && d.GetBuild() == "" }
-
 // InGap reports whether entry seq is in the range of o, but its outcome is unknown.
-func InGap(o *datanodepb.Outcomes, seq uint64) bool { return isGap(decisionOf(o, seq)) }
+func InGap(o *datanodepb.Outcomes, seq uint64) bool { return decisionOf(o, seq).GetIsGap() }
 
 // WithGap returns o with a range that follows the earlier entry after. The added outcomes are
 // unknown.
 func WithGap(after uint64, o *datanodepb.Outcomes) *datanodepb.Outcomes {
-	gap := &datanodepb.Decision{AfterSequence: after, LastSequence: o.GetAfterSequence()}
+	gap := &datanodepb.Decision{AfterSequence: after, LastSequence: o.GetAfterSequence(), IsGap: true}
 	return &datanodepb.Outcomes{
 		AfterSequence: after, LastSequence: max(o.GetAfterSequence(), o.GetLastSequence()),
 		RefusedSequences: o.GetRefusedSequences(), Refusals: o.GetRefusals(), Decisions: append([]*datanodepb.Decision{gap}, o.GetDecisions()...),
@@ -26,7 +24,7 @@ func WithGap(after uint64, o *datanodepb.Outcomes) *datanodepb.Outcomes {
 // 0.4.0 would take the writes in a gap for applied.
 func AfterLastGap(o *datanodepb.Outcomes) *datanodepb.Outcomes {
 	for i, d := range slices.Backward(o.GetDecisions()) {
-		if isGap(d) {
+		if d.GetIsGap() {
 			return &datanodepb.Outcomes{
 				AfterSequence: d.GetLastSequence(), LastSequence: o.GetLastSequence(), Refusals: o.GetRefusals(), Decisions: o.GetDecisions()[i+1:],
 				RefusedSequences: Within(o.GetRefusedSequences(), d.GetLastSequence(), o.GetLastSequence()),
@@ -36,14 +34,29 @@ func AfterLastGap(o *datanodepb.Outcomes) *datanodepb.Outcomes {
 	return o
 }
 
-// FirstInDoubt returns the first entry whose outcome is unknown in one of a and b, while the other
-// says that another build has decided it than has logged it. The two may then differ. It returns 0
-// if there is none.
-func FirstInDoubt(a, b *datanodepb.Outcomes) (first uint64) {
-	for _, x := range a.GetDecisions() {
-		for _, y := range b.GetDecisions() {
-			seq := max(x.GetAfterSequence(), y.GetAfterSequence()) + 1
-			if isGap(x) != isGap(y) && seq <= min(x.GetLastSequence(), y.GetLastSequence()) {
+// FirstInDoubt returns the first entry whose outcome is unknown in a or b, and that different
+// builds have decided there. It returns 0 if there is none.
+func FirstInDoubt(a, b *datanodepb.Outcomes) uint64 { return firstWhere(a, b, isInDoubt) }
+
+func isInDoubt(a, b *datanodepb.Decision) bool {
+	return (a.GetIsGap() || b.GetIsGap()) && a.GetBuild() != b.GetBuild()
+}
+
+// isOverruled reports whether a follower must replace own by what its leader says about an entry.
+func isOverruled(own, leaders *datanodepb.Decision) bool {
+	isFilled := own.GetIsGap() && !leaders.GetIsGap()
+	isNamed := leaders.GetBuild() != "" && leaders.GetBuild() != own.GetBuild()
+	return isFilled || isNamed || isInDoubt(own, leaders)
+}
+
+// firstWhere returns the first entry in the ranges of both a and b whose decisions match, or 0. The
+// decisions may be nil.
+func firstWhere(a, b *datanodepb.Outcomes, match func(a, b *datanodepb.Decision) bool) (first uint64) {
+	after := max(a.GetAfterSequence(), b.GetAfterSequence())
+	for _, d := range slices.Concat(a.GetDecisions(), b.GetDecisions()) {
+		for _, bound := range []uint64{d.GetAfterSequence(), d.GetLastSequence()} { // only there can the result change
+			seq := max(after, bound) + 1
+			if seq <= min(a.GetLastSequence(), b.GetLastSequence()) && match(decisionOf(a, seq), decisionOf(b, seq)) {
 				first = firstOf(first, seq)
 			}
 		}
@@ -51,16 +64,35 @@ func FirstInDoubt(a, b *datanodepb.Outcomes) (first uint64) {
 	return first
 }
 
-// firstFilled returns the first entry that is in a gap of own, and that other knows, or 0.
-func firstFilled(own, other *datanodepb.Outcomes) uint64 {
-	for _, gap := range own.GetDecisions() {
-		seq := max(gap.GetAfterSequence(), other.GetAfterSequence()) + 1
-		for InGap(other, seq) {
-			seq = decisionOf(other, seq).GetLastSequence() + 1
-		}
-		if isGap(gap) && seq <= min(gap.GetLastSequence(), other.GetLastSequence()) {
-			return seq
-		}
+// Intend records that a build is about to decide the entries that follow the range, up to last.
+// Once that is synced, AddGap can name the build after a crash.
+func (h *History) Intend(build string, last uint64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.intent = &datanodepb.Decision{AfterSequence: h.last.Seq, LastSequence: last, Build: build, IsGap: true}
+	h.markUnsaved(h.last.Seq)
+}
+
+// Withdraw ends an intent that was not carried out, and reports whether there was one.
+func (h *History) Withdraw() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.withdraw()
+}
+
+func (h *History) withdraw() bool {
+	if h.intent == nil {
+		return false
 	}
-	return 0
+	h.intent = nil
+	h.markUnsaved(h.last.Seq)
+	return true
+}
+
+// AddGap extends the range by unknown outcomes, up to the entry last.
+func (h *History) AddGap(last datanode.Position) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	rest := &datanodepb.Decision{AfterSequence: h.intent.GetLastSequence(), LastSequence: last.Seq, IsGap: true}
+	h.extend(&datanodepb.Outcomes{AfterSequence: h.last.Seq, Decisions: []*datanodepb.Decision{h.intent, rest}}, last)
 }

@@ -19,13 +19,15 @@ func drawWithGaps(t *rapid.T, maxAfter uint64) (*datanodepb.Outcomes, datanode.P
 	after := rapid.Uint64Range(0, maxAfter).Draw(t, "after")
 	o, last := outcomesOf(after, rapid.Uint64Range(max(after+1, lastDrawn/2), lastDrawn+1).Draw(t, "last"))
 	for seq := after + 1; seq <= last.Seq; seq++ {
-		switch rapid.SampledFrom([]string{"applied", "refused", "decided", "unknown"}).Draw(t, "outcome") {
+		switch rapid.SampledFrom([]string{"applied", "refused", "decided", "unknown", "intended"}).Draw(t, "outcome") {
 		case "refused":
 			o.RefusedSequences = append(o.RefusedSequences, seq)
 		case "decided":
 			o.Decisions = append(o.Decisions, &datanodepb.Decision{AfterSequence: seq - 1, LastSequence: seq, Build: "v2"})
 		case "unknown":
-			o.Decisions = append(o.Decisions, &datanodepb.Decision{AfterSequence: seq - 1, LastSequence: seq})
+			o.Decisions = append(o.Decisions, &datanodepb.Decision{AfterSequence: seq - 1, LastSequence: seq, IsGap: true})
+		case "intended":
+			o.Decisions = append(o.Decisions, &datanodepb.Decision{AfterSequence: seq - 1, LastSequence: seq, Build: "v2", IsGap: true})
 		}
 	}
 	return o, last
@@ -58,6 +60,9 @@ func TestAdoptTakesAllThatTheLeaderKnows(t *testing.T) {
 				source = theirs
 			}
 			isKept := Covers(got, seq) == Covers(source, seq) && IsRefused(got, seq) == IsRefused(source, seq)
+			if name := DeciderOf(theirs, seq); name != "" && DeciderOf(got, seq) != name {
+				t.Fatalf("entry %d of %v lacks the build in %v", seq, got, theirs)
+			}
 			if !isKept && (!InGap(theirs, seq) || !InGap(got, seq)) {
 				t.Fatalf("entry %d: %v and %v have become %v", seq, own, theirs, got)
 			}
@@ -89,6 +94,20 @@ func TestTrimmedGapStaysUnknown(t *testing.T) {
 	}
 	h.Trim(everything, 0)
 	if got := h.Slice(0, everything); Covers(got, 1) || len(got.GetDecisions()) != minDecisions {
+		t.Errorf("the history is %v", got)
+	}
+}
+
+func TestGapAfterACrashNamesTheBuildOfTheIntent(t *testing.T) {
+	dir := t.TempDir()
+	j := open(t, dir)
+	j.History(replica).Extend(outcomesOf(0, 1))
+	j.History(replica).Intend("v2", 3)
+	j.Close()
+	h := open(t, dir).History(replica)
+	h.AddGap(datanode.Position{Epoch: 1, Seq: 4})
+	got := h.Slice(0, everything)
+	if !Covers(got, 1) || !InGap(got, 2) || DeciderOf(got, 3) != "v2" || !InGap(got, 4) || DeciderOf(got, 4) != "" || h.Withdraw() {
 		t.Errorf("the history is %v", got)
 	}
 }

@@ -31,6 +31,8 @@ type History struct {
 	messages []message
 	// decisions is in rising order. Its elements are never shared.
 	decisions []*datanodepb.Decision
+	// intent is the argument of Intend until the range includes it, or nil. It never changes.
+	intent *datanodepb.Decision
 	// While unsaved is true, the file lacks the outcomes that follow entry savedThrough.
 	unsaved      bool
 	savedThrough uint64
@@ -139,15 +141,16 @@ func (h *History) Put(o *datanodepb.Outcomes, last datanode.Position) (notable b
 }
 
 // Adopt is Put for the outcomes of a region leader. It also takes those that precede the range or
-// fill a gap, and a gap that puts an outcome in doubt.
+// fill a gap, the names of builds, and a gap that puts an outcome in doubt. It ends an intent.
 func (h *History) Adopt(o *datanodepb.Outcomes, last datanode.Position) (notable bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	withdrawn := h.withdraw()
 	if o.GetAfterSequence() < h.after && h.after <= last.Seq {
 		return h.replaceFrom(o.GetAfterSequence()+1, o, last)
 	}
 	own := h.slice(o.GetAfterSequence(), last.Seq)
-	return h.replaceFrom(firstOf(FirstDifference(o, own), firstOf(firstFilled(own, o), FirstInDoubt(own, o))), o, last)
+	return h.replaceFrom(firstOf(FirstDifference(o, own), firstWhere(own, o, isOverruled)), o, last) || withdrawn
 }
 
 // replaceFrom takes the outcomes in o from the entry first up to last. If first is 0, it only takes
@@ -192,6 +195,9 @@ func (h *History) extend(o *datanodepb.Outcomes, last datanode.Position) (notabl
 	h.decisions = appendDecisions(h.decisions, o.GetDecisions(), h.last.Seq, last.Seq)
 	h.markUnsaved(h.last.Seq)
 	h.last = last
+	if h.intent.GetLastSequence() <= last.Seq {
+		h.intent = nil
+	}
 	return len(refused) > 0
 }
 
@@ -218,6 +224,7 @@ func (h *History) reset(start datanode.Position) {
 	h.refused = nil
 	h.messages = nil
 	h.decisions = nil
+	h.intent = nil
 	h.markUnsaved(0)
 }
 
@@ -264,7 +271,7 @@ func (h *History) takeRecord(all bool) *datanodepb.OutcomeRecord {
 	h.unsaved = false
 	return &datanodepb.OutcomeRecord{
 		RegionId: uint64(h.id.Region), ReplicaId: uint64(h.id.Replica), Outcomes: h.slice(after, h.last.Seq), LastEpoch: h.last.Epoch,
-		ReplacesAll: after <= h.after,
+		ReplacesAll: after <= h.after, Intent: h.intent,
 	}
 }
 
@@ -278,4 +285,5 @@ func (h *History) load(record *datanodepb.OutcomeRecord) {
 		h.truncate(start)
 	}
 	h.extend(o, datanode.Position{Epoch: record.GetLastEpoch(), Seq: o.GetLastSequence()})
+	h.intent = record.GetIntent()
 }

@@ -484,8 +484,10 @@ type Decision struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	AfterSequence uint64                 `protobuf:"varint,1,opt,name=after_sequence,json=afterSequence,proto3" json:"after_sequence,omitempty"`
 	LastSequence  uint64                 `protobuf:"varint,2,opt,name=last_sequence,json=lastSequence,proto3" json:"last_sequence,omitempty"`
-	// Empty for a gap: a crash has lost the outcomes of the range, or the leader has none for it.
-	Build         string `protobuf:"bytes,3,opt,name=build,proto3" json:"build,omitempty"`
+	// Only a gap may have none. That stands for the build that has logged each write.
+	Build string `protobuf:"bytes,3,opt,name=build,proto3" json:"build,omitempty"`
+	// The outcomes of the range are unknown: a crash has lost them, or the leader has none for it.
+	IsGap         bool `protobuf:"varint,4,opt,name=is_gap,json=isGap,proto3" json:"is_gap,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -539,6 +541,13 @@ func (x *Decision) GetBuild() string {
 		return x.Build
 	}
 	return ""
+}
+
+func (x *Decision) GetIsGap() bool {
+	if x != nil {
+		return x.IsGap
+	}
+	return false
 }
 
 // Refusal is the error with which a state machine has refused a write.
@@ -607,7 +616,10 @@ type OutcomeRecord struct {
 	// If set, the record only has the name of a build.
 	Build string `protobuf:"bytes,5,opt,name=build,proto3" json:"build,omitempty"`
 	// The earlier records of the replica don't count.
-	ReplacesAll   bool `protobuf:"varint,6,opt,name=replaces_all,json=replacesAll,proto3" json:"replaces_all,omitempty"`
+	ReplacesAll bool `protobuf:"varint,6,opt,name=replaces_all,json=replacesAll,proto3" json:"replaces_all,omitempty"`
+	// The replica is about to decide these entries, which other builds have logged. It replaces the
+	// intent of earlier records.
+	Intent        *Decision `protobuf:"bytes,7,opt,name=intent,proto3" json:"intent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -682,6 +694,13 @@ func (x *OutcomeRecord) GetReplacesAll() bool {
 		return x.ReplacesAll
 	}
 	return false
+}
+
+func (x *OutcomeRecord) GetIntent() *Decision {
+	if x != nil {
+		return x.Intent
+	}
+	return nil
 }
 
 // InstallRequest is a part of a snapshot file. The first request has only the route.
@@ -1494,14 +1513,15 @@ const file_metasrv_datanode_v1_kit_proto_rawDesc = "" +
 	"\rlast_sequence\x18\x02 \x01(\x04R\flastSequence\x12+\n" +
 	"\x11refused_sequences\x18\x03 \x03(\x04R\x10refusedSequences\x128\n" +
 	"\brefusals\x18\x04 \x03(\v2\x1c.metasrv.datanode.v1.RefusalR\brefusals\x12;\n" +
-	"\tdecisions\x18\x05 \x03(\v2\x1d.metasrv.datanode.v1.DecisionR\tdecisions\"l\n" +
+	"\tdecisions\x18\x05 \x03(\v2\x1d.metasrv.datanode.v1.DecisionR\tdecisions\"\x83\x01\n" +
 	"\bDecision\x12%\n" +
 	"\x0eafter_sequence\x18\x01 \x01(\x04R\rafterSequence\x12#\n" +
 	"\rlast_sequence\x18\x02 \x01(\x04R\flastSequence\x12\x14\n" +
-	"\x05build\x18\x03 \x01(\tR\x05build\"?\n" +
+	"\x05build\x18\x03 \x01(\tR\x05build\x12\x15\n" +
+	"\x06is_gap\x18\x04 \x01(\bR\x05isGap\"?\n" +
 	"\aRefusal\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x18\n" +
-	"\amessage\x18\x02 \x01(\fR\amessage\"\xde\x01\n" +
+	"\amessage\x18\x02 \x01(\fR\amessage\"\x95\x02\n" +
 	"\rOutcomeRecord\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
@@ -1510,7 +1530,8 @@ const file_metasrv_datanode_v1_kit_proto_rawDesc = "" +
 	"\n" +
 	"last_epoch\x18\x04 \x01(\x04R\tlastEpoch\x12\x14\n" +
 	"\x05build\x18\x05 \x01(\tR\x05build\x12!\n" +
-	"\freplaces_all\x18\x06 \x01(\bR\vreplacesAll\"V\n" +
+	"\freplaces_all\x18\x06 \x01(\bR\vreplacesAll\x125\n" +
+	"\x06intent\x18\a \x01(\v2\x1d.metasrv.datanode.v1.DecisionR\x06intent\"V\n" +
 	"\x0eInstallRequest\x120\n" +
 	"\x05route\x18\x01 \x01(\v2\x1a.metasrv.datanode.v1.RouteR\x05route\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\"\x11\n" +
@@ -1627,33 +1648,34 @@ var file_metasrv_datanode_v1_kit_proto_depIdxs = []int32{
 	5,  // 8: metasrv.datanode.v1.Outcomes.refusals:type_name -> metasrv.datanode.v1.Refusal
 	4,  // 9: metasrv.datanode.v1.Outcomes.decisions:type_name -> metasrv.datanode.v1.Decision
 	3,  // 10: metasrv.datanode.v1.OutcomeRecord.outcomes:type_name -> metasrv.datanode.v1.Outcomes
-	20, // 11: metasrv.datanode.v1.InstallRequest.route:type_name -> metasrv.datanode.v1.Route
-	20, // 12: metasrv.datanode.v1.FetchRequest.route:type_name -> metasrv.datanode.v1.Route
-	22, // 13: metasrv.datanode.v1.FetchRequest.data_versions:type_name -> metasrv.v1.DataVersionRange
-	12, // 14: metasrv.datanode.v1.SnapshotHeader.writes:type_name -> metasrv.datanode.v1.AppliedWrite
-	19, // 15: metasrv.datanode.v1.SnapshotHeader.schema:type_name -> metasrv.v1.TableSchema
-	3,  // 16: metasrv.datanode.v1.SnapshotHeader.outcomes:type_name -> metasrv.datanode.v1.Outcomes
-	14, // 17: metasrv.datanode.v1.SnapshotHeader.sources:type_name -> metasrv.datanode.v1.LogPosition
-	23, // 18: metasrv.datanode.v1.ReplicaRecord.table:type_name -> metasrv.v1.Table
-	24, // 19: metasrv.datanode.v1.ReplicaRecord.config:type_name -> metasrv.v1.RegionConfig
-	25, // 20: metasrv.datanode.v1.ReplicaRecord.role:type_name -> metasrv.v1.ReplicaRole
-	26, // 21: metasrv.datanode.v1.Rows.rows:type_name -> metasrv.datanode.v1.Row
-	0,  // 22: metasrv.datanode.v1.Entries.entries:type_name -> metasrv.datanode.v1.Entry
-	18, // 23: metasrv.datanode.v1.LogManifest.logs:type_name -> metasrv.datanode.v1.LogManifest.Log
-	14, // 24: metasrv.datanode.v1.LogManifest.Log.end:type_name -> metasrv.datanode.v1.LogPosition
-	1,  // 25: metasrv.datanode.v1.Replication.Append:input_type -> metasrv.datanode.v1.AppendRequest
-	7,  // 26: metasrv.datanode.v1.Replication.Install:input_type -> metasrv.datanode.v1.InstallRequest
-	27, // 27: metasrv.datanode.v1.Replication.AppendStream:input_type -> metasrv.datanode.v1.Calls
-	9,  // 28: metasrv.datanode.v1.Replication.Fetch:input_type -> metasrv.datanode.v1.FetchRequest
-	2,  // 29: metasrv.datanode.v1.Replication.Append:output_type -> metasrv.datanode.v1.AppendResponse
-	8,  // 30: metasrv.datanode.v1.Replication.Install:output_type -> metasrv.datanode.v1.InstallResponse
-	27, // 31: metasrv.datanode.v1.Replication.AppendStream:output_type -> metasrv.datanode.v1.Calls
-	10, // 32: metasrv.datanode.v1.Replication.Fetch:output_type -> metasrv.datanode.v1.FetchResponse
-	29, // [29:33] is the sub-list for method output_type
-	25, // [25:29] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	4,  // 11: metasrv.datanode.v1.OutcomeRecord.intent:type_name -> metasrv.datanode.v1.Decision
+	20, // 12: metasrv.datanode.v1.InstallRequest.route:type_name -> metasrv.datanode.v1.Route
+	20, // 13: metasrv.datanode.v1.FetchRequest.route:type_name -> metasrv.datanode.v1.Route
+	22, // 14: metasrv.datanode.v1.FetchRequest.data_versions:type_name -> metasrv.v1.DataVersionRange
+	12, // 15: metasrv.datanode.v1.SnapshotHeader.writes:type_name -> metasrv.datanode.v1.AppliedWrite
+	19, // 16: metasrv.datanode.v1.SnapshotHeader.schema:type_name -> metasrv.v1.TableSchema
+	3,  // 17: metasrv.datanode.v1.SnapshotHeader.outcomes:type_name -> metasrv.datanode.v1.Outcomes
+	14, // 18: metasrv.datanode.v1.SnapshotHeader.sources:type_name -> metasrv.datanode.v1.LogPosition
+	23, // 19: metasrv.datanode.v1.ReplicaRecord.table:type_name -> metasrv.v1.Table
+	24, // 20: metasrv.datanode.v1.ReplicaRecord.config:type_name -> metasrv.v1.RegionConfig
+	25, // 21: metasrv.datanode.v1.ReplicaRecord.role:type_name -> metasrv.v1.ReplicaRole
+	26, // 22: metasrv.datanode.v1.Rows.rows:type_name -> metasrv.datanode.v1.Row
+	0,  // 23: metasrv.datanode.v1.Entries.entries:type_name -> metasrv.datanode.v1.Entry
+	18, // 24: metasrv.datanode.v1.LogManifest.logs:type_name -> metasrv.datanode.v1.LogManifest.Log
+	14, // 25: metasrv.datanode.v1.LogManifest.Log.end:type_name -> metasrv.datanode.v1.LogPosition
+	1,  // 26: metasrv.datanode.v1.Replication.Append:input_type -> metasrv.datanode.v1.AppendRequest
+	7,  // 27: metasrv.datanode.v1.Replication.Install:input_type -> metasrv.datanode.v1.InstallRequest
+	27, // 28: metasrv.datanode.v1.Replication.AppendStream:input_type -> metasrv.datanode.v1.Calls
+	9,  // 29: metasrv.datanode.v1.Replication.Fetch:input_type -> metasrv.datanode.v1.FetchRequest
+	2,  // 30: metasrv.datanode.v1.Replication.Append:output_type -> metasrv.datanode.v1.AppendResponse
+	8,  // 31: metasrv.datanode.v1.Replication.Install:output_type -> metasrv.datanode.v1.InstallResponse
+	27, // 32: metasrv.datanode.v1.Replication.AppendStream:output_type -> metasrv.datanode.v1.Calls
+	10, // 33: metasrv.datanode.v1.Replication.Fetch:output_type -> metasrv.datanode.v1.FetchResponse
+	30, // [30:34] is the sub-list for method output_type
+	26, // [26:30] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_datanode_v1_kit_proto_init() }
