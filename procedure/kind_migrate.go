@@ -44,7 +44,7 @@ func (m migrateRegionPlanner) plan(p planContext) Decision {
 }
 
 // onIneligibleTarget goes back to step CATCH_UP if the new replica has fallen out of sync. It waits
-// for a blocked one, which fetches a snapshot by itself. Otherwise it falls back to awaitTargetNode.
+// for a blocked one, which fetches a snapshot. Otherwise it falls back to awaitTargetNode.
 func (migrateRegionPlanner) onIneligibleTarget(p planContext, reason string) Decision {
 	if target := p.target(); target != nil && !p.view.Lost(target) && !target.InSync {
 		return p.retry(stepCatchUp, "%s: it has left the in-sync set again", reason)
