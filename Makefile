@@ -507,7 +507,7 @@ mixed-history: ## Like kit-history, with examples/kv of this commit beside that 
 	  old=$(BIN)/released/$$commit/kv
 	  $(MAKE) -s "$$old"
 	  echo "beside the datanodes of $$commit"
-	  back=$$(tools/released has "$$commit" client/datanode/internal/sharedlog && echo true || echo false)
+	  back=$$(tools/released has "$$commit" client/datanode/internal/sharedlog > /dev/null && echo true || echo false)
 	  $(KIT_HISTORY) -program $(BIN)/kv -released "$$old" -goes-back=$$back -compare-and-set=false
 	done
 
