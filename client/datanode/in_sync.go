@@ -174,7 +174,9 @@ func (l *leadership) planInSyncChange(mayShrink bool, joins *int) *metasrvpb.InS
 			f.probe() // in an idle region, it may have died unnoticed
 		default:
 			// In a busy region, it catches up only once writes wait for it.
-			if f.joining, *joins = true, *joins-1; f.caughtUp() && f.probesAnswered >= f.joinProbe {
+			f.joining = true
+			*joins--
+			if f.caughtUp() && f.probesAnswered >= f.joinProbe {
 				set, changes = append(set, f.id), true
 			}
 		}

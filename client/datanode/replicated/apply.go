@@ -81,7 +81,7 @@ func (r *replica) applySome() error {
 func (r *replica) applyAndEndTurn() error {
 	var work func()
 	entries, err := r.applyBatch()
-	if err != nil && !errors.Is(err, errNoIntent) {
+	if err != nil && !errors.Is(err, errIntentNotSynced) {
 		err = r.fail(err)
 	} else if len(entries) > 0 {
 		work = r.backend.afterApply(entries)

@@ -72,8 +72,8 @@ func (b *build) agreesOn(e *datanodepb.Entry) bool {
 	return e.GetBuild() == b.id || e.GetDataVersion() != 0 || b.versions.IsDeclared()
 }
 
-// isOtherThanAuthorOf reports whether an entry names another build as the one that has logged it.
-func (b *build) isOtherThanAuthorOf(e *datanodepb.Entry) bool {
+// isLoggedByAnother reports whether an entry names another build as the one that has logged it.
+func (b *build) isLoggedByAnother(e *datanodepb.Entry) bool {
 	return e.GetBuild() != 0 && e.GetBuild() != b.id
 }
 

@@ -125,7 +125,7 @@ func (f *outcomeChecker) noteApplied(seq uint64, e *datanodepb.Entry) {
 
 // noteDecided records that this build has given a write its outcome, if another one has logged it.
 func (f *outcomeChecker) noteDecided(seq uint64, e *datanodepb.Entry) {
-	if f.build == nil || !f.build.isOtherThanAuthorOf(e) || seq <= f.recorded.GetLastSequence() {
+	if f.build == nil || !f.build.isLoggedByAnother(e) || seq <= f.recorded.GetLastSequence() {
 		return
 	}
 	if len(f.decisions) == 0 { // one is enough, because no other build decides within a series

@@ -11,7 +11,8 @@ import (
 // apply the log. If it is blocked, the previous build must run again, and may lack its format.
 const fallbackFile = "snapshot-fallback"
 
-// keepFallback precedes the saving of a snapshot. The caller has the turn.
+// keepFallback creates, keeps or deletes the fallbackFile before a snapshot is saved. The caller
+// has the turn.
 func (b *memoryBackend) keepFallback() error {
 	r := b.r
 	mayGoBack := r.blocked.Load() != nil || r.applied().Seq < r.replayThrough

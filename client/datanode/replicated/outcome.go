@@ -14,8 +14,8 @@ import (
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
-// errNoIntent leaves the replica intact. It applies the entries once the disk works again.
-var errNoIntent = errors.New("the replica can't record that it decides the writes of another build")
+// errIntentNotSynced is no damage: the replica applies the entries once the disk works again.
+var errIntentNotSynced = errors.New("the replica can't record that it decides the writes of another build")
 
 // outcomeState has the outcomes that a replica has recorded, and says which ones it may decide.
 type outcomeState struct {
@@ -32,8 +32,9 @@ type outcomeState struct {
 	// unconfirmed and systemRefusal are as in the outcomeChecker. All in-sync replicas have
 	// recorded the outcomes up to confirmed.
 	unconfirmed, systemRefusal, confirmed atomic.Uint64
-	// No entry after lastMarked and replayThrough has OutcomeIsConfirmed.
-	lastMarked atomic.Uint64
+	// lastToConfirm is at or after the last entry with OutcomeIsConfirmed that this process has
+	// appended.
+	lastToConfirm atomic.Uint64
 	// changesToSync counts the changes of history that must be durable before a response, and
 	// syncedChanges those of them that are.
 	changesToSync, syncedChanges atomic.Uint64
@@ -71,26 +72,30 @@ func (r *replica) alignOutcomes(state *frozenProgress) {
 	raise(&r.committed, r.history.Last().Seq) // only committed entries have outcomes
 }
 
-// recordIntent must precede the deciding of entries, the last of which is last. An engine may keep
-// their effects through a crash that loses their outcomes. The gap must then name this build.
+// recordIntent syncs a write-ahead record before a leader decides entries of another build, up to
+// last. If a crash keeps their effects in the engine but loses their outcomes, that record lets the
+// gap name this build.
 func (r *replica) recordIntent(entries []*datanodepb.Entry, last uint64) error {
-	after := last - uint64(len(entries))
-	unrecorded := entries[min(max(r.history.Last().Seq, after), last)-after:]
 	build := &r.s.build
-	if r.s.storage.engine == nil || build.versions.IsDeclared() || !slices.ContainsFunc(unrecorded, build.isOtherThanAuthorOf) {
+	if r.s.storage.engine == nil || build.versions.IsDeclared() {
 		return nil
 	}
-	r.history.Intend(build.name, last)
+	after := last - uint64(len(entries))
+	recorded := min(max(r.history.Last().Seq, after), last) - after
+	if !slices.ContainsFunc(entries[recorded:], build.isLoggedByAnother) {
+		return nil
+	}
+	r.history.SetIntent(build.name, last)
 	r.changesToSync.Add(1)
 	if err := r.syncOutcomes(); err != nil {
-		return fmt.Errorf("%w: %w", errNoIntent, err)
+		return fmt.Errorf("%w: %w", errIntentNotSynced, err)
 	}
 	return nil
 }
 
-// withdrawIntent ends the intent of an earlier process, before this one decides otherwise.
-func (r *replica) withdrawIntent() {
-	if r.history.Withdraw() {
+// clearIntent ends the intent of an earlier process, before this one decides otherwise.
+func (r *replica) clearIntent() {
+	if r.history.ClearIntent() {
 		r.changesToSync.Add(1)
 		_ = r.syncOutcomes() // it is repeated, and a full disk must not end the start
 	}

@@ -41,7 +41,7 @@ func (r *replica) adoptLeaderOutcomes(request *datanodepb.AppendRequest, matched
 	r.compareMu.Lock()
 	defer r.compareMu.Unlock()
 	r.checkHistory(theirs)
-	if r.history.Adopt(theirs, last) || last.Seq > known && r.mustKeepSuccesses(request.GetBuild(), theirs, known) {
+	if r.history.Adopt(theirs, last) || last.Seq > known && r.mustSyncOutcomes(request.GetBuild(), theirs, known) {
 		r.changesToSync.Add(1)
 	}
 	raise(&r.committed, last.Seq)
@@ -54,24 +54,27 @@ func (r *replica) adoptLeaderOutcomes(request *datanodepb.AppendRequest, matched
 // outcomes, or if any part may differ. After a crash, the history knows more than the state.
 func (r *replica) checkHistory(theirs *datanodepb.Outcomes) {
 	after := theirs.GetAfterSequence()
+	if r.history.Last().Seq <= after { // usually, all of the leader's outcomes are new
+		return
+	}
 	r.checkState(r.history.Slice(after, r.applied().Seq), theirs)
 	if seq := outcomes.FirstInDoubt(r.history.Slice(after, math.MaxUint64), theirs); seq != 0 && !r.s.build.versions.IsDeclared() {
 		r.markInconsistent(*r.leaderBuild.Load(), fmt.Sprintf("two builds may have decided write %d, and a crash has lost one of the outcomes", seq))
 	}
 }
 
-// mustKeepSuccesses reports whether a crash must not lose the outcomes of a leader that follow
+// mustSyncOutcomes reports whether a crash must not lose the outcomes of a leader that follow
 // entry after, even if none is a refusal. Without a record, the next leader could refuse them.
-func (r *replica) mustKeepSuccesses(leaderBuild string, o *datanodepb.Outcomes, after uint64) bool {
+func (r *replica) mustSyncOutcomes(leaderBuild string, o *datanodepb.Outcomes, after uint64) bool {
 	buildsDiffer := !r.s.build.agreesWith(leaderBuild, datanode.DataVersions{})
-	mayBeMarked := after < max(r.replayThrough, r.lastMarked.Load())
-	return buildsDiffer || mayBeMarked || len(o.GetDecisions()) > 0
+	mayNeedConfirmation := after < max(r.replayThrough, r.lastToConfirm.Load())
+	return buildsDiffer || mayNeedConfirmation || len(o.GetDecisions()) > 0
 }
 
-// noteMarked must precede the storing of entries, the first of which follows entry after.
-func (r *replica) noteMarked(after uint64, entries []*datanodepb.Entry) {
+// noteEntriesToConfirm must be called before entries are appended after the given entry.
+func (r *replica) noteEntriesToConfirm(after uint64, entries []*datanodepb.Entry) {
 	if slices.ContainsFunc(entries, (*datanodepb.Entry).GetOutcomeIsConfirmed) {
-		raise(&r.lastMarked, after+uint64(len(entries)))
+		raise(&r.lastToConfirm, after+uint64(len(entries)))
 	}
 }
 

@@ -114,7 +114,7 @@ func (r *replica) storeEntries(request *datanodepb.AppendRequest) (*datanodepb.A
 		if match.Seq < committed {
 			return &datanodepb.AppendResponse{NeedsSnapshot: true}, nil
 		}
-		r.noteMarked(match.Seq, entries)
+		r.noteEntriesToConfirm(match.Seq, entries)
 		if err := r.log.Append(match, entries); err != nil {
 			return nil, err
 		}

@@ -158,7 +158,7 @@ func (r *replica) open() error {
 	}
 	err = errors.Join(r.alignLog(), os.RemoveAll(r.path(legacySourcesDir)))
 	r.replayThrough = r.LogEnd().Seq
-	r.withdrawIntent()
+	r.clearIntent()
 	return err
 }
 

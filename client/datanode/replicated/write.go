@@ -196,7 +196,7 @@ func (w logWriter) append(entries ...*datanodepb.Entry) error {
 		e.Epoch = w.epoch
 		w.r.s.build.stamp(e, w.version)
 	}
-	w.r.noteMarked(w.r.LogEnd().Seq, entries)
+	w.r.noteEntriesToConfirm(w.r.LogEnd().Seq, entries)
 	return w.r.log.Append(w.r.LogEnd(), entries)
 }
 

@@ -11,7 +11,7 @@ var outcomeChecks = []safetyCheck{
 	outcomeCheck("followers of other builds record an outcome before a client sees it", "outcome.go", "TestFailoverToAnotherBuildKeepsEachOutcome",
 		"if needed <= r.confirmed.Load() {", "if true || needed <= r.confirmed.Load() {"),
 	outcomeCheck("a follower of the same build syncs a confirmed outcome", "outcome_follower.go", "TestFollowerOfTheSameBuildKeepsAConfirmedOutcome",
-		"return buildsDiffer || mayBeMarked ||", "return buildsDiffer || false && mayBeMarked ||"),
+		"return buildsDiffer || mayNeedConfirmation ||", "return buildsDiffer || false && mayNeedConfirmation ||"),
 	outcomeCheck("an engine's position is set back after a refusal", "disk.go", "TestStricterReleaseAfterACrashWaitsForTheOldOne",
 		"\treturn b.engine.sync()\n}\n\nfunc (b *diskBackend) query", "\treturn nil\n}\n\nfunc (b *diskBackend) query"),
 }

@@ -26,8 +26,9 @@ func decisionOf(o *datanodepb.Outcomes, seq uint64) *datanodepb.Decision {
 // neighbours that say the same, and changes no element of more.
 func appendDecisions(to, more []*datanodepb.Decision, after, last uint64) []*datanodepb.Decision {
 	for _, d := range more {
-		part := &datanodepb.Decision{AfterSequence: max(after, d.GetAfterSequence()), LastSequence: min(last, d.GetLastSequence()), Build: d.GetBuild()}
-		part.IsGap = d.GetIsGap()
+		part := &datanodepb.Decision{
+			AfterSequence: max(after, d.GetAfterSequence()), LastSequence: min(last, d.GetLastSequence()), Build: d.GetBuild(), IsGap: d.GetIsGap(),
+		}
 		if part.GetAfterSequence() >= part.GetLastSequence() {
 			continue
 		}

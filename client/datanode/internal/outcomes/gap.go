@@ -10,8 +10,7 @@ import (
 // InGap reports whether entry seq is in the range of o, but its outcome is unknown.
 func InGap(o *datanodepb.Outcomes, seq uint64) bool { return decisionOf(o, seq).GetIsGap() }
 
-// WithGap returns o with a range that follows the earlier entry after. The added outcomes are
-// unknown.
+// WithGap returns o with a gap in front, so that its range begins after the given entry.
 func WithGap(after uint64, o *datanodepb.Outcomes) *datanodepb.Outcomes {
 	gap := &datanodepb.Decision{AfterSequence: after, LastSequence: o.GetAfterSequence(), IsGap: true}
 	return &datanodepb.Outcomes{
@@ -64,23 +63,23 @@ func firstWhere(a, b *datanodepb.Outcomes, match func(a, b *datanodepb.Decision)
 	return first
 }
 
-// Intend records that a build is about to decide the entries that follow the range, up to last.
+// SetIntent records that a build is about to decide the entries that follow the range, up to last.
 // Once that is synced, AddGap can name the build after a crash.
-func (h *History) Intend(build string, last uint64) {
+func (h *History) SetIntent(build string, last uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.intent = &datanodepb.Decision{AfterSequence: h.last.Seq, LastSequence: last, Build: build, IsGap: true}
 	h.markUnsaved(h.last.Seq)
 }
 
-// Withdraw ends an intent that was not carried out, and reports whether there was one.
-func (h *History) Withdraw() bool {
+// ClearIntent ends an intent that was not carried out, and reports whether there was one.
+func (h *History) ClearIntent() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.withdraw()
+	return h.clearIntent()
 }
 
-func (h *History) withdraw() bool {
+func (h *History) clearIntent() bool {
 	if h.intent == nil {
 		return false
 	}

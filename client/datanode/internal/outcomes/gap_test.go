@@ -102,12 +102,12 @@ func TestGapAfterACrashNamesTheBuildOfTheIntent(t *testing.T) {
 	dir := t.TempDir()
 	j := open(t, dir)
 	j.History(replica).Extend(outcomesOf(0, 1))
-	j.History(replica).Intend("v2", 3)
+	j.History(replica).SetIntent("v2", 3)
 	j.Close()
 	h := open(t, dir).History(replica)
 	h.AddGap(datanode.Position{Epoch: 1, Seq: 4})
 	got := h.Slice(0, everything)
-	if !Covers(got, 1) || !InGap(got, 2) || DeciderOf(got, 3) != "v2" || !InGap(got, 4) || DeciderOf(got, 4) != "" || h.Withdraw() {
+	if !Covers(got, 1) || !InGap(got, 2) || DeciderOf(got, 3) != "v2" || !InGap(got, 4) || DeciderOf(got, 4) != "" || h.ClearIntent() {
 		t.Errorf("the history is %v", got)
 	}
 }

@@ -31,7 +31,7 @@ type History struct {
 	messages []message
 	// decisions is in rising order. Its elements are never shared.
 	decisions []*datanodepb.Decision
-	// intent is the argument of Intend until the range includes it, or nil. It never changes.
+	// intent is set from SetIntent until its entries have outcomes. The message is immutable.
 	intent *datanodepb.Decision
 	// While unsaved is true, the file lacks the outcomes that follow entry savedThrough.
 	unsaved      bool
@@ -145,12 +145,12 @@ func (h *History) Put(o *datanodepb.Outcomes, last datanode.Position) (notable b
 func (h *History) Adopt(o *datanodepb.Outcomes, last datanode.Position) (notable bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	withdrawn := h.withdraw()
+	cleared := h.clearIntent()
 	if o.GetAfterSequence() < h.after && h.after <= last.Seq {
 		return h.replaceFrom(o.GetAfterSequence()+1, o, last)
 	}
 	own := h.slice(o.GetAfterSequence(), last.Seq)
-	return h.replaceFrom(firstOf(FirstDifference(o, own), firstWhere(own, o, isOverruled)), o, last) || withdrawn
+	return h.replaceFrom(firstOf(FirstDifference(o, own), firstWhere(own, o, isOverruled)), o, last) || cleared
 }
 
 // replaceFrom takes the outcomes in o from the entry first up to last. If first is 0, it only takes
@@ -161,7 +161,8 @@ func (h *History) replaceFrom(first uint64, o *datanodepb.Outcomes, last datanod
 	}
 	later := h.slice(last.Seq, h.last.Seq)
 	end := h.last
-	if kept := (datanode.Position{Seq: first - 1}); kept.Seq < h.after {
+	kept := datanode.Position{Seq: first - 1}
+	if kept.Seq < h.after {
 		h.reset(kept)
 	} else {
 		h.truncate(kept)
