@@ -2251,7 +2251,8 @@ type HeartbeatResponse struct {
 	SampleKeys []*SampleKeys `protobuf:"bytes,40,rep,name=sample_keys,json=sampleKeys,proto3" json:"sample_keys,omitempty"`
 	// Bytes per second that the node may send to fill new replicas, for all its regions together. 0:
 	// no limit. Each response replaces the previous limit. The limit doesn't apply to the writes of
-	// clients, to their replication, or to followers that catch up.
+	// clients, to their replication, or to the log for followers that catch up. A node that reports
+	// CopyReport.catching_up also counts the snapshots that these followers receive.
 	CopyBytesPerSecond uint64 `protobuf:"varint,30,opt,name=copy_bytes_per_second,json=copyBytesPerSecond,proto3" json:"copy_bytes_per_second,omitempty"`
 	// Responds to lease_policy_table_ids. Ask again for tables that are left out.
 	LeasePolicies []*LeasePolicy `protobuf:"bytes,31,rep,name=lease_policies,json=leasePolicies,proto3" json:"lease_policies,omitempty"`
@@ -2275,7 +2276,9 @@ type HeartbeatResponse struct {
 	StoreTasks []*StoreTask `protobuf:"bytes,44,rep,name=store_tasks,json=storeTasks,proto3" json:"store_tasks,omitempty"`
 	// The data version of the datanode's cohort, with which its region leaders log new writes. Only
 	// for a node with data_versions. 0: the node keeps the last value, which is 1 at first.
-	DataVersion   uint32 `protobuf:"varint,45,opt,name=data_version,json=dataVersion,proto3" json:"data_version,omitempty"`
+	DataVersion uint32 `protobuf:"varint,45,opt,name=data_version,json=dataVersion,proto3" json:"data_version,omitempty"`
+	// The number of snapshots that the node may send and receive at once. 0: the default, 2.
+	CopiesPerNode uint32 `protobuf:"varint,46,opt,name=copies_per_node,json=copiesPerNode,proto3" json:"copies_per_node,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2474,6 +2477,13 @@ func (x *HeartbeatResponse) GetStoreTasks() []*StoreTask {
 func (x *HeartbeatResponse) GetDataVersion() uint32 {
 	if x != nil {
 		return x.DataVersion
+	}
+	return 0
+}
+
+func (x *HeartbeatResponse) GetCopiesPerNode() uint32 {
+	if x != nil {
+		return x.CopiesPerNode
 	}
 	return 0
 }
@@ -4099,7 +4109,7 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error\"\xf7\b\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"\x9f\t\n" +
 	"\x11HeartbeatResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12\x18\n" +
 	"\apayload\x18\x02 \x03(\fR\apayload\x12\x1a\n" +
@@ -4127,7 +4137,8 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\flimit_shares\x18+ \x01(\v2\x17.metasrv.v1.LimitSharesR\vlimitShares\x126\n" +
 	"\vstore_tasks\x18, \x03(\v2\x15.metasrv.v1.StoreTaskR\n" +
 	"storeTasks\x12!\n" +
-	"\fdata_version\x18- \x01(\rR\vdataVersionB\t\n" +
+	"\fdata_version\x18- \x01(\rR\vdataVersion\x12&\n" +
+	"\x0fcopies_per_node\x18. \x01(\rR\rcopiesPerNodeB\t\n" +
 	"\a_digest\"\xe9\x05\n" +
 	"\vInstruction\x129\n" +
 	"\vdrop_region\x18\x01 \x01(\v2\x16.metasrv.v1.DropRegionH\x00R\n" +

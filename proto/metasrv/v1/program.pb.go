@@ -21,6 +21,62 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// Cause says why.
+type FailedCopy_Cause int32
+
+const (
+	FailedCopy_CAUSE_UNSPECIFIED FailedCopy_Cause = 0
+	// The snapshot doesn't fit on the disk.
+	FailedCopy_CAUSE_NO_ROOM FailedCopy_Cause = 1
+	// The node's storage or program has failed to install it.
+	FailedCopy_CAUSE_NOT_INSTALLED FailedCopy_Cause = 2
+	// After each snapshot, the region leader no longer had the log that follows it.
+	FailedCopy_CAUSE_OVERRUN FailedCopy_Cause = 3
+)
+
+// Enum value maps for FailedCopy_Cause.
+var (
+	FailedCopy_Cause_name = map[int32]string{
+		0: "CAUSE_UNSPECIFIED",
+		1: "CAUSE_NO_ROOM",
+		2: "CAUSE_NOT_INSTALLED",
+		3: "CAUSE_OVERRUN",
+	}
+	FailedCopy_Cause_value = map[string]int32{
+		"CAUSE_UNSPECIFIED":   0,
+		"CAUSE_NO_ROOM":       1,
+		"CAUSE_NOT_INSTALLED": 2,
+		"CAUSE_OVERRUN":       3,
+	}
+)
+
+func (x FailedCopy_Cause) Enum() *FailedCopy_Cause {
+	p := new(FailedCopy_Cause)
+	*p = x
+	return p
+}
+
+func (x FailedCopy_Cause) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (FailedCopy_Cause) Descriptor() protoreflect.EnumDescriptor {
+	return file_metasrv_v1_program_proto_enumTypes[0].Descriptor()
+}
+
+func (FailedCopy_Cause) Type() protoreflect.EnumType {
+	return &file_metasrv_v1_program_proto_enumTypes[0]
+}
+
+func (x FailedCopy_Cause) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use FailedCopy_Cause.Descriptor instead.
+func (FailedCopy_Cause) EnumDescriptor() ([]byte, []int) {
+	return file_metasrv_v1_program_proto_rawDescGZIP(), []int{3, 0}
+}
+
 // DataVersionRange has the data versions that a datanode's program supports. A data version numbers
 // the program's own commands and snapshots, from 1.
 type DataVersionRange struct {
@@ -75,14 +131,16 @@ func (x *DataVersionRange) GetHighest() uint32 {
 	return 0
 }
 
-// ProgramReport says what a datanode's program has stored, and what it can't apply.
+// ProgramReport says what a datanode's program has stored, and what it can't apply or copy.
 type ProgramReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The highest data version in the node's replicas, or 0. After a restore, the data version of the
 	// node's cohort rises to it.
 	StoredDataVersion uint32 `protobuf:"varint,1,opt,name=stored_data_version,json=storedDataVersion,proto3" json:"stored_data_version,omitempty"`
 	// All blocked replicas of the node.
-	Blocked       []*BlockedReplica `protobuf:"bytes,2,rep,name=blocked,proto3" json:"blocked,omitempty"`
+	Blocked []*BlockedReplica `protobuf:"bytes,2,rep,name=blocked,proto3" json:"blocked,omitempty"`
+	// The snapshots that the node's replicas wait for.
+	Copies        *CopyReport `protobuf:"bytes,3,opt,name=copies,proto3" json:"copies,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -131,6 +189,168 @@ func (x *ProgramReport) GetBlocked() []*BlockedReplica {
 	return nil
 }
 
+func (x *ProgramReport) GetCopies() *CopyReport {
+	if x != nil {
+		return x.Copies
+	}
+	return nil
+}
+
+// CopyReport describes a datanode's queue of incoming copies.
+type CopyReport struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The replicas whose copies wait for their turn, or run. They are not stalled, although their size
+	// and their log may not change for long. Leave out one whose storage hangs.
+	QueuedReplicaIds []uint64 `protobuf:"varint,1,rep,packed,name=queued_replica_ids,json=queuedReplicaIds,proto3" json:"queued_replica_ids,omitempty"`
+	// Replicas other than learners receive snapshots, or wait for them. The node then gets a share of the
+	// bandwidth for copies in HeartbeatResponse.copy_bytes_per_second, and reads them at that rate.
+	CatchingUp bool `protobuf:"varint,2,opt,name=catching_up,json=catchingUp,proto3" json:"catching_up,omitempty"`
+	// At most 64 count.
+	Failed        []*FailedCopy `protobuf:"bytes,3,rep,name=failed,proto3" json:"failed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CopyReport) Reset() {
+	*x = CopyReport{}
+	mi := &file_metasrv_v1_program_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CopyReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CopyReport) ProtoMessage() {}
+
+func (x *CopyReport) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_program_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CopyReport.ProtoReflect.Descriptor instead.
+func (*CopyReport) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_program_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *CopyReport) GetQueuedReplicaIds() []uint64 {
+	if x != nil {
+		return x.QueuedReplicaIds
+	}
+	return nil
+}
+
+func (x *CopyReport) GetCatchingUp() bool {
+	if x != nil {
+		return x.CatchingUp
+	}
+	return false
+}
+
+func (x *CopyReport) GetFailed() []*FailedCopy {
+	if x != nil {
+		return x.Failed
+	}
+	return nil
+}
+
+// FailedCopy is a replica that needs a snapshot, and doesn't catch up with it.
+type FailedCopy struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	RegionId  uint64                 `protobuf:"varint,1,opt,name=region_id,json=regionId,proto3" json:"region_id,omitempty"`
+	ReplicaId uint64                 `protobuf:"varint,2,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
+	Cause     FailedCopy_Cause       `protobuf:"varint,3,opt,name=cause,proto3,enum=metasrv.v1.FailedCopy_Cause" json:"cause,omitempty"`
+	// What has happened (human-readable).
+	Error string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
+	// Time since the first failure with this cause.
+	DurationMs uint64 `protobuf:"varint,5,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"`
+	// With CAUSE_NO_ROOM: the snapshot would fit in place of the stale replica. A node says that of one
+	// replica at a time, because its removal may make room for the others.
+	FitsInPlace   bool `protobuf:"varint,6,opt,name=fits_in_place,json=fitsInPlace,proto3" json:"fits_in_place,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FailedCopy) Reset() {
+	*x = FailedCopy{}
+	mi := &file_metasrv_v1_program_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FailedCopy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FailedCopy) ProtoMessage() {}
+
+func (x *FailedCopy) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_program_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FailedCopy.ProtoReflect.Descriptor instead.
+func (*FailedCopy) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_program_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *FailedCopy) GetRegionId() uint64 {
+	if x != nil {
+		return x.RegionId
+	}
+	return 0
+}
+
+func (x *FailedCopy) GetReplicaId() uint64 {
+	if x != nil {
+		return x.ReplicaId
+	}
+	return 0
+}
+
+func (x *FailedCopy) GetCause() FailedCopy_Cause {
+	if x != nil {
+		return x.Cause
+	}
+	return FailedCopy_CAUSE_UNSPECIFIED
+}
+
+func (x *FailedCopy) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *FailedCopy) GetDurationMs() uint64 {
+	if x != nil {
+		return x.DurationMs
+	}
+	return 0
+}
+
+func (x *FailedCopy) GetFitsInPlace() bool {
+	if x != nil {
+		return x.FitsInPlace
+	}
+	return false
+}
+
 // BlockedReplica is a replica whose files are intact, but whose program can't apply its log. It still
 // stores writes, and may be in sync, but it serves no request. metasrv neither elects nor rebuilds it.
 // In a shared store, it is a region that the program has failed to open for such a reason.
@@ -154,7 +374,7 @@ type BlockedReplica struct {
 
 func (x *BlockedReplica) Reset() {
 	*x = BlockedReplica{}
-	mi := &file_metasrv_v1_program_proto_msgTypes[2]
+	mi := &file_metasrv_v1_program_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -166,7 +386,7 @@ func (x *BlockedReplica) String() string {
 func (*BlockedReplica) ProtoMessage() {}
 
 func (x *BlockedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_program_proto_msgTypes[2]
+	mi := &file_metasrv_v1_program_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -179,7 +399,7 @@ func (x *BlockedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockedReplica.ProtoReflect.Descriptor instead.
 func (*BlockedReplica) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_program_proto_rawDescGZIP(), []int{2}
+	return file_metasrv_v1_program_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *BlockedReplica) GetRegionId() uint64 {
@@ -232,10 +452,32 @@ const file_metasrv_v1_program_proto_rawDesc = "" +
 	"metasrv.v1\"D\n" +
 	"\x10DataVersionRange\x12\x16\n" +
 	"\x06lowest\x18\x01 \x01(\rR\x06lowest\x12\x18\n" +
-	"\ahighest\x18\x02 \x01(\rR\ahighest\"u\n" +
+	"\ahighest\x18\x02 \x01(\rR\ahighest\"\xa5\x01\n" +
 	"\rProgramReport\x12.\n" +
 	"\x13stored_data_version\x18\x01 \x01(\rR\x11storedDataVersion\x124\n" +
-	"\ablocked\x18\x02 \x03(\v2\x1a.metasrv.v1.BlockedReplicaR\ablocked\"\xdc\x01\n" +
+	"\ablocked\x18\x02 \x03(\v2\x1a.metasrv.v1.BlockedReplicaR\ablocked\x12.\n" +
+	"\x06copies\x18\x03 \x01(\v2\x16.metasrv.v1.CopyReportR\x06copies\"\x8b\x01\n" +
+	"\n" +
+	"CopyReport\x12,\n" +
+	"\x12queued_replica_ids\x18\x01 \x03(\x04R\x10queuedReplicaIds\x12\x1f\n" +
+	"\vcatching_up\x18\x02 \x01(\bR\n" +
+	"catchingUp\x12.\n" +
+	"\x06failed\x18\x03 \x03(\v2\x16.metasrv.v1.FailedCopyR\x06failed\"\xb6\x02\n" +
+	"\n" +
+	"FailedCopy\x12\x1b\n" +
+	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
+	"\n" +
+	"replica_id\x18\x02 \x01(\x04R\treplicaId\x122\n" +
+	"\x05cause\x18\x03 \x01(\x0e2\x1c.metasrv.v1.FailedCopy.CauseR\x05cause\x12\x14\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\x12\x1f\n" +
+	"\vduration_ms\x18\x05 \x01(\x04R\n" +
+	"durationMs\x12\"\n" +
+	"\rfits_in_place\x18\x06 \x01(\bR\vfitsInPlace\"]\n" +
+	"\x05Cause\x12\x15\n" +
+	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x11\n" +
+	"\rCAUSE_NO_ROOM\x10\x01\x12\x17\n" +
+	"\x13CAUSE_NOT_INSTALLED\x10\x02\x12\x11\n" +
+	"\rCAUSE_OVERRUN\x10\x03\"\xdc\x01\n" +
 	"\x0eBlockedReplica\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
@@ -257,19 +499,26 @@ func file_metasrv_v1_program_proto_rawDescGZIP() []byte {
 	return file_metasrv_v1_program_proto_rawDescData
 }
 
-var file_metasrv_v1_program_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_metasrv_v1_program_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_metasrv_v1_program_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_metasrv_v1_program_proto_goTypes = []any{
-	(*DataVersionRange)(nil), // 0: metasrv.v1.DataVersionRange
-	(*ProgramReport)(nil),    // 1: metasrv.v1.ProgramReport
-	(*BlockedReplica)(nil),   // 2: metasrv.v1.BlockedReplica
+	(FailedCopy_Cause)(0),    // 0: metasrv.v1.FailedCopy.Cause
+	(*DataVersionRange)(nil), // 1: metasrv.v1.DataVersionRange
+	(*ProgramReport)(nil),    // 2: metasrv.v1.ProgramReport
+	(*CopyReport)(nil),       // 3: metasrv.v1.CopyReport
+	(*FailedCopy)(nil),       // 4: metasrv.v1.FailedCopy
+	(*BlockedReplica)(nil),   // 5: metasrv.v1.BlockedReplica
 }
 var file_metasrv_v1_program_proto_depIdxs = []int32{
-	2, // 0: metasrv.v1.ProgramReport.blocked:type_name -> metasrv.v1.BlockedReplica
-	1, // [1:1] is the sub-list for method output_type
-	1, // [1:1] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	5, // 0: metasrv.v1.ProgramReport.blocked:type_name -> metasrv.v1.BlockedReplica
+	3, // 1: metasrv.v1.ProgramReport.copies:type_name -> metasrv.v1.CopyReport
+	4, // 2: metasrv.v1.CopyReport.failed:type_name -> metasrv.v1.FailedCopy
+	0, // 3: metasrv.v1.FailedCopy.cause:type_name -> metasrv.v1.FailedCopy.Cause
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_program_proto_init() }
@@ -282,13 +531,14 @@ func file_metasrv_v1_program_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_program_proto_rawDesc), len(file_metasrv_v1_program_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   3,
+			NumEnums:      1,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
 		GoTypes:           file_metasrv_v1_program_proto_goTypes,
 		DependencyIndexes: file_metasrv_v1_program_proto_depIdxs,
+		EnumInfos:         file_metasrv_v1_program_proto_enumTypes,
 		MessageInfos:      file_metasrv_v1_program_proto_msgTypes,
 	}.Build()
 	File_metasrv_v1_program_proto = out.File

@@ -188,8 +188,11 @@ type AppendRequest struct {
 	// If set, it replaces outcomes. That field begins after the last gap, because release 0.4.0 knows
 	// no gaps.
 	OutcomesWithGaps *Outcomes `protobuf:"bytes,11,opt,name=outcomes_with_gaps,json=outcomesWithGaps,proto3" json:"outcomes_with_gaps,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// No replica needs the log up to this entry to catch up. A follower keeps the rest, because it may
+	// become the leader. Absent from releases up to 0.4.0.
+	ReplicatedSequence *uint64 `protobuf:"varint,12,opt,name=replicated_sequence,json=replicatedSequence,proto3,oneof" json:"replicated_sequence,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *AppendRequest) Reset() {
@@ -297,6 +300,13 @@ func (x *AppendRequest) GetOutcomesWithGaps() *Outcomes {
 		return x.OutcomesWithGaps
 	}
 	return nil
+}
+
+func (x *AppendRequest) GetReplicatedSequence() uint64 {
+	if x != nil && x.ReplicatedSequence != nil {
+		return *x.ReplicatedSequence
+	}
+	return 0
 }
 
 type AppendResponse struct {
@@ -703,6 +713,112 @@ func (x *OutcomeRecord) GetIntent() *Decision {
 	return nil
 }
 
+type AdmitRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Route *Route                 `protobuf:"bytes,1,opt,name=route,proto3" json:"route,omitempty"`
+	// The estimated size of the snapshot, or the size of the entries in one Append.
+	Bytes         uint64 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	IsSnapshot    bool   `protobuf:"varint,3,opt,name=is_snapshot,json=isSnapshot,proto3" json:"is_snapshot,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AdmitRequest) Reset() {
+	*x = AdmitRequest{}
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AdmitRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AdmitRequest) ProtoMessage() {}
+
+func (x *AdmitRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AdmitRequest.ProtoReflect.Descriptor instead.
+func (*AdmitRequest) Descriptor() ([]byte, []int) {
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *AdmitRequest) GetRoute() *Route {
+	if x != nil {
+		return x.Route
+	}
+	return nil
+}
+
+func (x *AdmitRequest) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *AdmitRequest) GetIsSnapshot() bool {
+	if x != nil {
+		return x.IsSnapshot
+	}
+	return false
+}
+
+type AdmitResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The rate at which the follower will read the snapshot. 0: no limit.
+	BytesPerSecond uint64 `protobuf:"varint,1,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *AdmitResponse) Reset() {
+	*x = AdmitResponse{}
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AdmitResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AdmitResponse) ProtoMessage() {}
+
+func (x *AdmitResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AdmitResponse.ProtoReflect.Descriptor instead.
+func (*AdmitResponse) Descriptor() ([]byte, []int) {
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *AdmitResponse) GetBytesPerSecond() uint64 {
+	if x != nil {
+		return x.BytesPerSecond
+	}
+	return 0
+}
+
 // InstallRequest is a part of a snapshot file. The first request has only the route.
 type InstallRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -714,7 +830,7 @@ type InstallRequest struct {
 
 func (x *InstallRequest) Reset() {
 	*x = InstallRequest{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[7]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -726,7 +842,7 @@ func (x *InstallRequest) String() string {
 func (*InstallRequest) ProtoMessage() {}
 
 func (x *InstallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[7]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -739,7 +855,7 @@ func (x *InstallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstallRequest.ProtoReflect.Descriptor instead.
 func (*InstallRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{7}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *InstallRequest) GetRoute() *Route {
@@ -764,7 +880,7 @@ type InstallResponse struct {
 
 func (x *InstallResponse) Reset() {
 	*x = InstallResponse{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[8]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -776,7 +892,7 @@ func (x *InstallResponse) String() string {
 func (*InstallResponse) ProtoMessage() {}
 
 func (x *InstallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[8]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -789,7 +905,7 @@ func (x *InstallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstallResponse.ProtoReflect.Descriptor instead.
 func (*InstallResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{8}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{10}
 }
 
 type FetchRequest struct {
@@ -806,7 +922,7 @@ type FetchRequest struct {
 
 func (x *FetchRequest) Reset() {
 	*x = FetchRequest{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[9]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -818,7 +934,7 @@ func (x *FetchRequest) String() string {
 func (*FetchRequest) ProtoMessage() {}
 
 func (x *FetchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[9]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -831,7 +947,7 @@ func (x *FetchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchRequest.ProtoReflect.Descriptor instead.
 func (*FetchRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{9}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *FetchRequest) GetRoute() *Route {
@@ -865,7 +981,7 @@ type FetchResponse struct {
 
 func (x *FetchResponse) Reset() {
 	*x = FetchResponse{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[10]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -877,7 +993,7 @@ func (x *FetchResponse) String() string {
 func (*FetchResponse) ProtoMessage() {}
 
 func (x *FetchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[10]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -890,7 +1006,7 @@ func (x *FetchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchResponse.ProtoReflect.Descriptor instead.
 func (*FetchResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{10}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *FetchResponse) GetData() []byte {
@@ -931,7 +1047,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[11]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -943,7 +1059,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[11]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -956,7 +1072,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{11}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SnapshotHeader) GetEpoch() uint64 {
@@ -1042,7 +1158,7 @@ type AppliedWrite struct {
 
 func (x *AppliedWrite) Reset() {
 	*x = AppliedWrite{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[12]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1054,7 +1170,7 @@ func (x *AppliedWrite) String() string {
 func (*AppliedWrite) ProtoMessage() {}
 
 func (x *AppliedWrite) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[12]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1067,7 +1183,7 @@ func (x *AppliedWrite) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppliedWrite.ProtoReflect.Descriptor instead.
 func (*AppliedWrite) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{12}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AppliedWrite) GetWriteId() []byte {
@@ -1113,7 +1229,7 @@ type ReplicaRecord struct {
 
 func (x *ReplicaRecord) Reset() {
 	*x = ReplicaRecord{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[13]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1125,7 +1241,7 @@ func (x *ReplicaRecord) String() string {
 func (*ReplicaRecord) ProtoMessage() {}
 
 func (x *ReplicaRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[13]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1138,7 +1254,7 @@ func (x *ReplicaRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaRecord.ProtoReflect.Descriptor instead.
 func (*ReplicaRecord) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{13}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ReplicaRecord) GetTable() *v1.Table {
@@ -1186,7 +1302,7 @@ type LogPosition struct {
 
 func (x *LogPosition) Reset() {
 	*x = LogPosition{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[14]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1198,7 +1314,7 @@ func (x *LogPosition) String() string {
 func (*LogPosition) ProtoMessage() {}
 
 func (x *LogPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[14]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1211,7 +1327,7 @@ func (x *LogPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogPosition.ProtoReflect.Descriptor instead.
 func (*LogPosition) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{14}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *LogPosition) GetEpoch() uint64 {
@@ -1237,7 +1353,7 @@ type Rows struct {
 
 func (x *Rows) Reset() {
 	*x = Rows{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[15]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1249,7 +1365,7 @@ func (x *Rows) String() string {
 func (*Rows) ProtoMessage() {}
 
 func (x *Rows) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[15]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1262,7 +1378,7 @@ func (x *Rows) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rows.ProtoReflect.Descriptor instead.
 func (*Rows) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{15}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Rows) GetRows() []*Row {
@@ -1282,7 +1398,7 @@ type Entries struct {
 
 func (x *Entries) Reset() {
 	*x = Entries{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[16]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1294,7 +1410,7 @@ func (x *Entries) String() string {
 func (*Entries) ProtoMessage() {}
 
 func (x *Entries) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[16]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1307,7 +1423,7 @@ func (x *Entries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entries.ProtoReflect.Descriptor instead.
 func (*Entries) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{16}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Entries) GetEntries() []*Entry {
@@ -1333,7 +1449,7 @@ type LogManifest struct {
 
 func (x *LogManifest) Reset() {
 	*x = LogManifest{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[17]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1345,7 +1461,7 @@ func (x *LogManifest) String() string {
 func (*LogManifest) ProtoMessage() {}
 
 func (x *LogManifest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[17]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1358,7 +1474,7 @@ func (x *LogManifest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogManifest.ProtoReflect.Descriptor instead.
 func (*LogManifest) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{17}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *LogManifest) GetLogs() []*LogManifest_Log {
@@ -1404,7 +1520,7 @@ type LogManifest_Log struct {
 
 func (x *LogManifest_Log) Reset() {
 	*x = LogManifest_Log{}
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[18]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1416,7 +1532,7 @@ func (x *LogManifest_Log) String() string {
 func (*LogManifest_Log) ProtoMessage() {}
 
 func (x *LogManifest_Log) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[18]
+	mi := &file_metasrv_datanode_v1_kit_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1429,7 +1545,7 @@ func (x *LogManifest_Log) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogManifest_Log.ProtoReflect.Descriptor instead.
 func (*LogManifest_Log) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{17, 0}
+	return file_metasrv_datanode_v1_kit_proto_rawDescGZIP(), []int{19, 0}
 }
 
 func (x *LogManifest_Log) GetRegionId() uint64 {
@@ -1486,7 +1602,7 @@ const file_metasrv_datanode_v1_kit_proto_rawDesc = "" +
 	"\x05build\x18\n" +
 	" \x01(\aR\x05build\x12!\n" +
 	"\fdata_version\x18\v \x01(\rR\vdataVersion\x120\n" +
-	"\x14outcome_is_confirmed\x18\f \x01(\bR\x12outcomeIsConfirmed\"\x88\x04\n" +
+	"\x14outcome_is_confirmed\x18\f \x01(\bR\x12outcomeIsConfirmed\"\xd6\x04\n" +
 	"\rAppendRequest\x120\n" +
 	"\x05route\x18\x01 \x01(\v2\x1a.metasrv.datanode.v1.RouteR\x05route\x12%\n" +
 	"\x0eprevious_epoch\x18\x02 \x01(\x04R\rpreviousEpoch\x12+\n" +
@@ -1499,7 +1615,9 @@ const file_metasrv_datanode_v1_kit_proto_rawDesc = "" +
 	"\x05build\x18\t \x01(\tR\x05build\x12)\n" +
 	"\x10recheck_outcomes\x18\n" +
 	" \x01(\bR\x0frecheckOutcomes\x12K\n" +
-	"\x12outcomes_with_gaps\x18\v \x01(\v2\x1d.metasrv.datanode.v1.OutcomesR\x10outcomesWithGaps\"\xba\x02\n" +
+	"\x12outcomes_with_gaps\x18\v \x01(\v2\x1d.metasrv.datanode.v1.OutcomesR\x10outcomesWithGaps\x124\n" +
+	"\x13replicated_sequence\x18\f \x01(\x04H\x00R\x12replicatedSequence\x88\x01\x01B\x16\n" +
+	"\x14_replicated_sequence\"\xba\x02\n" +
 	"\x0eAppendResponse\x12*\n" +
 	"\x03ack\x18\x01 \x01(\v2\x18.metasrv.datanode.v1.AckR\x03ack\x12%\n" +
 	"\x0eretry_sequence\x18\x02 \x01(\x04R\rretrySequence\x12%\n" +
@@ -1531,7 +1649,14 @@ const file_metasrv_datanode_v1_kit_proto_rawDesc = "" +
 	"last_epoch\x18\x04 \x01(\x04R\tlastEpoch\x12\x14\n" +
 	"\x05build\x18\x05 \x01(\tR\x05build\x12!\n" +
 	"\freplaces_all\x18\x06 \x01(\bR\vreplacesAll\x125\n" +
-	"\x06intent\x18\a \x01(\v2\x1d.metasrv.datanode.v1.DecisionR\x06intent\"V\n" +
+	"\x06intent\x18\a \x01(\v2\x1d.metasrv.datanode.v1.DecisionR\x06intent\"w\n" +
+	"\fAdmitRequest\x120\n" +
+	"\x05route\x18\x01 \x01(\v2\x1a.metasrv.datanode.v1.RouteR\x05route\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x1f\n" +
+	"\vis_snapshot\x18\x03 \x01(\bR\n" +
+	"isSnapshot\"9\n" +
+	"\rAdmitResponse\x12(\n" +
+	"\x10bytes_per_second\x18\x01 \x01(\x04R\x0ebytesPerSecond\"V\n" +
 	"\x0eInstallRequest\x120\n" +
 	"\x05route\x18\x01 \x01(\v2\x1a.metasrv.datanode.v1.RouteR\x05route\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\"\x11\n" +
@@ -1586,12 +1711,13 @@ const file_metasrv_datanode_v1_kit_proto_rawDesc = "" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x122\n" +
 	"\x03end\x18\x03 \x01(\v2 .metasrv.datanode.v1.LogPositionR\x03end\x12\x16\n" +
 	"\x06serial\x18\x04 \x01(\x04R\x06serial\x12\x19\n" +
-	"\bend_lost\x18\x05 \x01(\bR\aendLost2\xd6\x02\n" +
+	"\bend_lost\x18\x05 \x01(\bR\aendLost2\xa8\x03\n" +
 	"\vReplication\x12Q\n" +
 	"\x06Append\x12\".metasrv.datanode.v1.AppendRequest\x1a#.metasrv.datanode.v1.AppendResponse\x12V\n" +
 	"\aInstall\x12#.metasrv.datanode.v1.InstallRequest\x1a$.metasrv.datanode.v1.InstallResponse(\x01\x12J\n" +
 	"\fAppendStream\x12\x1a.metasrv.datanode.v1.Calls\x1a\x1a.metasrv.datanode.v1.Calls(\x010\x01\x12P\n" +
-	"\x05Fetch\x12!.metasrv.datanode.v1.FetchRequest\x1a\".metasrv.datanode.v1.FetchResponse0\x01BAZ?github.com/metasrv/metasrv/proto/metasrv/datanode/v1;datanodepbb\x06proto3"
+	"\x05Fetch\x12!.metasrv.datanode.v1.FetchRequest\x1a\".metasrv.datanode.v1.FetchResponse0\x01\x12P\n" +
+	"\x05Admit\x12!.metasrv.datanode.v1.AdmitRequest\x1a\".metasrv.datanode.v1.AdmitResponse0\x01BAZ?github.com/metasrv/metasrv/proto/metasrv/datanode/v1;datanodepbb\x06proto3"
 
 var (
 	file_metasrv_datanode_v1_kit_proto_rawDescOnce sync.Once
@@ -1605,7 +1731,7 @@ func file_metasrv_datanode_v1_kit_proto_rawDescGZIP() []byte {
 	return file_metasrv_datanode_v1_kit_proto_rawDescData
 }
 
-var file_metasrv_datanode_v1_kit_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_metasrv_datanode_v1_kit_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_metasrv_datanode_v1_kit_proto_goTypes = []any{
 	(*Entry)(nil),               // 0: metasrv.datanode.v1.Entry
 	(*AppendRequest)(nil),       // 1: metasrv.datanode.v1.AppendRequest
@@ -1614,68 +1740,73 @@ var file_metasrv_datanode_v1_kit_proto_goTypes = []any{
 	(*Decision)(nil),            // 4: metasrv.datanode.v1.Decision
 	(*Refusal)(nil),             // 5: metasrv.datanode.v1.Refusal
 	(*OutcomeRecord)(nil),       // 6: metasrv.datanode.v1.OutcomeRecord
-	(*InstallRequest)(nil),      // 7: metasrv.datanode.v1.InstallRequest
-	(*InstallResponse)(nil),     // 8: metasrv.datanode.v1.InstallResponse
-	(*FetchRequest)(nil),        // 9: metasrv.datanode.v1.FetchRequest
-	(*FetchResponse)(nil),       // 10: metasrv.datanode.v1.FetchResponse
-	(*SnapshotHeader)(nil),      // 11: metasrv.datanode.v1.SnapshotHeader
-	(*AppliedWrite)(nil),        // 12: metasrv.datanode.v1.AppliedWrite
-	(*ReplicaRecord)(nil),       // 13: metasrv.datanode.v1.ReplicaRecord
-	(*LogPosition)(nil),         // 14: metasrv.datanode.v1.LogPosition
-	(*Rows)(nil),                // 15: metasrv.datanode.v1.Rows
-	(*Entries)(nil),             // 16: metasrv.datanode.v1.Entries
-	(*LogManifest)(nil),         // 17: metasrv.datanode.v1.LogManifest
-	(*LogManifest_Log)(nil),     // 18: metasrv.datanode.v1.LogManifest.Log
-	(*v1.TableSchema)(nil),      // 19: metasrv.v1.TableSchema
-	(*Route)(nil),               // 20: metasrv.datanode.v1.Route
-	(*Ack)(nil),                 // 21: metasrv.datanode.v1.Ack
-	(*v1.DataVersionRange)(nil), // 22: metasrv.v1.DataVersionRange
-	(*v1.Table)(nil),            // 23: metasrv.v1.Table
-	(*v1.RegionConfig)(nil),     // 24: metasrv.v1.RegionConfig
-	(v1.ReplicaRole)(0),         // 25: metasrv.v1.ReplicaRole
-	(*Row)(nil),                 // 26: metasrv.datanode.v1.Row
-	(*Calls)(nil),               // 27: metasrv.datanode.v1.Calls
+	(*AdmitRequest)(nil),        // 7: metasrv.datanode.v1.AdmitRequest
+	(*AdmitResponse)(nil),       // 8: metasrv.datanode.v1.AdmitResponse
+	(*InstallRequest)(nil),      // 9: metasrv.datanode.v1.InstallRequest
+	(*InstallResponse)(nil),     // 10: metasrv.datanode.v1.InstallResponse
+	(*FetchRequest)(nil),        // 11: metasrv.datanode.v1.FetchRequest
+	(*FetchResponse)(nil),       // 12: metasrv.datanode.v1.FetchResponse
+	(*SnapshotHeader)(nil),      // 13: metasrv.datanode.v1.SnapshotHeader
+	(*AppliedWrite)(nil),        // 14: metasrv.datanode.v1.AppliedWrite
+	(*ReplicaRecord)(nil),       // 15: metasrv.datanode.v1.ReplicaRecord
+	(*LogPosition)(nil),         // 16: metasrv.datanode.v1.LogPosition
+	(*Rows)(nil),                // 17: metasrv.datanode.v1.Rows
+	(*Entries)(nil),             // 18: metasrv.datanode.v1.Entries
+	(*LogManifest)(nil),         // 19: metasrv.datanode.v1.LogManifest
+	(*LogManifest_Log)(nil),     // 20: metasrv.datanode.v1.LogManifest.Log
+	(*v1.TableSchema)(nil),      // 21: metasrv.v1.TableSchema
+	(*Route)(nil),               // 22: metasrv.datanode.v1.Route
+	(*Ack)(nil),                 // 23: metasrv.datanode.v1.Ack
+	(*v1.DataVersionRange)(nil), // 24: metasrv.v1.DataVersionRange
+	(*v1.Table)(nil),            // 25: metasrv.v1.Table
+	(*v1.RegionConfig)(nil),     // 26: metasrv.v1.RegionConfig
+	(v1.ReplicaRole)(0),         // 27: metasrv.v1.ReplicaRole
+	(*Row)(nil),                 // 28: metasrv.datanode.v1.Row
+	(*Calls)(nil),               // 29: metasrv.datanode.v1.Calls
 }
 var file_metasrv_datanode_v1_kit_proto_depIdxs = []int32{
-	19, // 0: metasrv.datanode.v1.Entry.schema:type_name -> metasrv.v1.TableSchema
-	20, // 1: metasrv.datanode.v1.AppendRequest.route:type_name -> metasrv.datanode.v1.Route
+	21, // 0: metasrv.datanode.v1.Entry.schema:type_name -> metasrv.v1.TableSchema
+	22, // 1: metasrv.datanode.v1.AppendRequest.route:type_name -> metasrv.datanode.v1.Route
 	0,  // 2: metasrv.datanode.v1.AppendRequest.entries:type_name -> metasrv.datanode.v1.Entry
 	3,  // 3: metasrv.datanode.v1.AppendRequest.outcomes:type_name -> metasrv.datanode.v1.Outcomes
 	3,  // 4: metasrv.datanode.v1.AppendRequest.outcomes_with_gaps:type_name -> metasrv.datanode.v1.Outcomes
-	21, // 5: metasrv.datanode.v1.AppendResponse.ack:type_name -> metasrv.datanode.v1.Ack
+	23, // 5: metasrv.datanode.v1.AppendResponse.ack:type_name -> metasrv.datanode.v1.Ack
 	3,  // 6: metasrv.datanode.v1.AppendResponse.outcomes:type_name -> metasrv.datanode.v1.Outcomes
-	22, // 7: metasrv.datanode.v1.AppendResponse.data_versions:type_name -> metasrv.v1.DataVersionRange
+	24, // 7: metasrv.datanode.v1.AppendResponse.data_versions:type_name -> metasrv.v1.DataVersionRange
 	5,  // 8: metasrv.datanode.v1.Outcomes.refusals:type_name -> metasrv.datanode.v1.Refusal
 	4,  // 9: metasrv.datanode.v1.Outcomes.decisions:type_name -> metasrv.datanode.v1.Decision
 	3,  // 10: metasrv.datanode.v1.OutcomeRecord.outcomes:type_name -> metasrv.datanode.v1.Outcomes
 	4,  // 11: metasrv.datanode.v1.OutcomeRecord.intent:type_name -> metasrv.datanode.v1.Decision
-	20, // 12: metasrv.datanode.v1.InstallRequest.route:type_name -> metasrv.datanode.v1.Route
-	20, // 13: metasrv.datanode.v1.FetchRequest.route:type_name -> metasrv.datanode.v1.Route
-	22, // 14: metasrv.datanode.v1.FetchRequest.data_versions:type_name -> metasrv.v1.DataVersionRange
-	12, // 15: metasrv.datanode.v1.SnapshotHeader.writes:type_name -> metasrv.datanode.v1.AppliedWrite
-	19, // 16: metasrv.datanode.v1.SnapshotHeader.schema:type_name -> metasrv.v1.TableSchema
-	3,  // 17: metasrv.datanode.v1.SnapshotHeader.outcomes:type_name -> metasrv.datanode.v1.Outcomes
-	14, // 18: metasrv.datanode.v1.SnapshotHeader.sources:type_name -> metasrv.datanode.v1.LogPosition
-	23, // 19: metasrv.datanode.v1.ReplicaRecord.table:type_name -> metasrv.v1.Table
-	24, // 20: metasrv.datanode.v1.ReplicaRecord.config:type_name -> metasrv.v1.RegionConfig
-	25, // 21: metasrv.datanode.v1.ReplicaRecord.role:type_name -> metasrv.v1.ReplicaRole
-	26, // 22: metasrv.datanode.v1.Rows.rows:type_name -> metasrv.datanode.v1.Row
-	0,  // 23: metasrv.datanode.v1.Entries.entries:type_name -> metasrv.datanode.v1.Entry
-	18, // 24: metasrv.datanode.v1.LogManifest.logs:type_name -> metasrv.datanode.v1.LogManifest.Log
-	14, // 25: metasrv.datanode.v1.LogManifest.Log.end:type_name -> metasrv.datanode.v1.LogPosition
-	1,  // 26: metasrv.datanode.v1.Replication.Append:input_type -> metasrv.datanode.v1.AppendRequest
-	7,  // 27: metasrv.datanode.v1.Replication.Install:input_type -> metasrv.datanode.v1.InstallRequest
-	27, // 28: metasrv.datanode.v1.Replication.AppendStream:input_type -> metasrv.datanode.v1.Calls
-	9,  // 29: metasrv.datanode.v1.Replication.Fetch:input_type -> metasrv.datanode.v1.FetchRequest
-	2,  // 30: metasrv.datanode.v1.Replication.Append:output_type -> metasrv.datanode.v1.AppendResponse
-	8,  // 31: metasrv.datanode.v1.Replication.Install:output_type -> metasrv.datanode.v1.InstallResponse
-	27, // 32: metasrv.datanode.v1.Replication.AppendStream:output_type -> metasrv.datanode.v1.Calls
-	10, // 33: metasrv.datanode.v1.Replication.Fetch:output_type -> metasrv.datanode.v1.FetchResponse
-	30, // [30:34] is the sub-list for method output_type
-	26, // [26:30] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	22, // 12: metasrv.datanode.v1.AdmitRequest.route:type_name -> metasrv.datanode.v1.Route
+	22, // 13: metasrv.datanode.v1.InstallRequest.route:type_name -> metasrv.datanode.v1.Route
+	22, // 14: metasrv.datanode.v1.FetchRequest.route:type_name -> metasrv.datanode.v1.Route
+	24, // 15: metasrv.datanode.v1.FetchRequest.data_versions:type_name -> metasrv.v1.DataVersionRange
+	14, // 16: metasrv.datanode.v1.SnapshotHeader.writes:type_name -> metasrv.datanode.v1.AppliedWrite
+	21, // 17: metasrv.datanode.v1.SnapshotHeader.schema:type_name -> metasrv.v1.TableSchema
+	3,  // 18: metasrv.datanode.v1.SnapshotHeader.outcomes:type_name -> metasrv.datanode.v1.Outcomes
+	16, // 19: metasrv.datanode.v1.SnapshotHeader.sources:type_name -> metasrv.datanode.v1.LogPosition
+	25, // 20: metasrv.datanode.v1.ReplicaRecord.table:type_name -> metasrv.v1.Table
+	26, // 21: metasrv.datanode.v1.ReplicaRecord.config:type_name -> metasrv.v1.RegionConfig
+	27, // 22: metasrv.datanode.v1.ReplicaRecord.role:type_name -> metasrv.v1.ReplicaRole
+	28, // 23: metasrv.datanode.v1.Rows.rows:type_name -> metasrv.datanode.v1.Row
+	0,  // 24: metasrv.datanode.v1.Entries.entries:type_name -> metasrv.datanode.v1.Entry
+	20, // 25: metasrv.datanode.v1.LogManifest.logs:type_name -> metasrv.datanode.v1.LogManifest.Log
+	16, // 26: metasrv.datanode.v1.LogManifest.Log.end:type_name -> metasrv.datanode.v1.LogPosition
+	1,  // 27: metasrv.datanode.v1.Replication.Append:input_type -> metasrv.datanode.v1.AppendRequest
+	9,  // 28: metasrv.datanode.v1.Replication.Install:input_type -> metasrv.datanode.v1.InstallRequest
+	29, // 29: metasrv.datanode.v1.Replication.AppendStream:input_type -> metasrv.datanode.v1.Calls
+	11, // 30: metasrv.datanode.v1.Replication.Fetch:input_type -> metasrv.datanode.v1.FetchRequest
+	7,  // 31: metasrv.datanode.v1.Replication.Admit:input_type -> metasrv.datanode.v1.AdmitRequest
+	2,  // 32: metasrv.datanode.v1.Replication.Append:output_type -> metasrv.datanode.v1.AppendResponse
+	10, // 33: metasrv.datanode.v1.Replication.Install:output_type -> metasrv.datanode.v1.InstallResponse
+	29, // 34: metasrv.datanode.v1.Replication.AppendStream:output_type -> metasrv.datanode.v1.Calls
+	12, // 35: metasrv.datanode.v1.Replication.Fetch:output_type -> metasrv.datanode.v1.FetchResponse
+	8,  // 36: metasrv.datanode.v1.Replication.Admit:output_type -> metasrv.datanode.v1.AdmitResponse
+	32, // [32:37] is the sub-list for method output_type
+	27, // [27:32] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_datanode_v1_kit_proto_init() }
@@ -1684,14 +1815,15 @@ func file_metasrv_datanode_v1_kit_proto_init() {
 		return
 	}
 	file_metasrv_datanode_v1_datanode_proto_init()
-	file_metasrv_datanode_v1_kit_proto_msgTypes[12].OneofWrappers = []any{}
+	file_metasrv_datanode_v1_kit_proto_msgTypes[1].OneofWrappers = []any{}
+	file_metasrv_datanode_v1_kit_proto_msgTypes[14].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_datanode_v1_kit_proto_rawDesc), len(file_metasrv_datanode_v1_kit_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -23,6 +23,7 @@ const (
 	Replication_Install_FullMethodName      = "/metasrv.datanode.v1.Replication/Install"
 	Replication_AppendStream_FullMethodName = "/metasrv.datanode.v1.Replication/AppendStream"
 	Replication_Fetch_FullMethodName        = "/metasrv.datanode.v1.Replication/Fetch"
+	Replication_Admit_FullMethodName        = "/metasrv.datanode.v1.Replication/Admit"
 )
 
 // ReplicationClient is the client API for Replication service.
@@ -40,6 +41,9 @@ type ReplicationClient interface {
 	AppendStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Calls, Calls], error)
 	// Fetch returns the region leader's snapshot to a follower that can't apply its log.
 	Fetch(ctx context.Context, in *FetchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchResponse], error)
+	// Admit waits in the follower's queue of copies. Its only response lets the region leader send
+	// what it has announced, with Append or Install. The leader holds that place until it cancels the call.
+	Admit(ctx context.Context, in *AdmitRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[AdmitResponse], error)
 }
 
 type replicationClient struct {
@@ -105,6 +109,25 @@ func (c *replicationClient) Fetch(ctx context.Context, in *FetchRequest, opts ..
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Replication_FetchClient = grpc.ServerStreamingClient[FetchResponse]
 
+func (c *replicationClient) Admit(ctx context.Context, in *AdmitRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[AdmitResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Replication_ServiceDesc.Streams[3], Replication_Admit_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[AdmitRequest, AdmitResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Replication_AdmitClient = grpc.ServerStreamingClient[AdmitResponse]
+
 // ReplicationServer is the server API for Replication service.
 // All implementations must embed UnimplementedReplicationServer
 // for forward compatibility.
@@ -120,6 +143,9 @@ type ReplicationServer interface {
 	AppendStream(grpc.BidiStreamingServer[Calls, Calls]) error
 	// Fetch returns the region leader's snapshot to a follower that can't apply its log.
 	Fetch(*FetchRequest, grpc.ServerStreamingServer[FetchResponse]) error
+	// Admit waits in the follower's queue of copies. Its only response lets the region leader send
+	// what it has announced, with Append or Install. The leader holds that place until it cancels the call.
+	Admit(*AdmitRequest, grpc.ServerStreamingServer[AdmitResponse]) error
 	mustEmbedUnimplementedReplicationServer()
 }
 
@@ -141,6 +167,9 @@ func (UnimplementedReplicationServer) AppendStream(grpc.BidiStreamingServer[Call
 }
 func (UnimplementedReplicationServer) Fetch(*FetchRequest, grpc.ServerStreamingServer[FetchResponse]) error {
 	return status.Error(codes.Unimplemented, "method Fetch not implemented")
+}
+func (UnimplementedReplicationServer) Admit(*AdmitRequest, grpc.ServerStreamingServer[AdmitResponse]) error {
+	return status.Error(codes.Unimplemented, "method Admit not implemented")
 }
 func (UnimplementedReplicationServer) mustEmbedUnimplementedReplicationServer() {}
 func (UnimplementedReplicationServer) testEmbeddedByValue()                     {}
@@ -206,6 +235,17 @@ func _Replication_Fetch_Handler(srv interface{}, stream grpc.ServerStream) error
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Replication_FetchServer = grpc.ServerStreamingServer[FetchResponse]
 
+func _Replication_Admit_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(AdmitRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(ReplicationServer).Admit(m, &grpc.GenericServerStream[AdmitRequest, AdmitResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Replication_AdmitServer = grpc.ServerStreamingServer[AdmitResponse]
+
 // Replication_ServiceDesc is the grpc.ServiceDesc for Replication service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -233,6 +273,11 @@ var Replication_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Fetch",
 			Handler:       _Replication_Fetch_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "Admit",
+			Handler:       _Replication_Admit_Handler,
 			ServerStreams: true,
 		},
 	},
