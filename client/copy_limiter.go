@@ -1,8 +1,10 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -11,18 +13,21 @@ const (
 	copyChunkDuration = 100 * time.Millisecond
 	// minCopyChunkBytes is the minimum chunk size in bytes.
 	minCopyChunkBytes = 1 << 10
+	// defaultCopies applies until metasrv names a number.
+	defaultCopies = 2
 )
 
 // CopyLimiter limits the rate at which a node copies data to new replicas. metasrv sets the limit,
-// which all of the node's transfers share. Don't use it for client writes, regular replication or
-// follower catch-up. It is safe for concurrent use. A nil or zero CopyLimiter has no limit.
+// which all of the node's transfers share. Don't use it for client writes, regular replication or the
+// log of a follower that catches up. It is safe for concurrent use. A nil or zero CopyLimiter has no limit.
 //
 //	part := next(limiter.PartSize(1 << 20))
 //	if err := limiter.Wait(ctx, len(part)); err != nil { … }
 //	send(part)
 type CopyLimiter struct {
-	mu    sync.Mutex
-	limit uint64
+	mu     sync.Mutex
+	limit  uint64
+	copies atomic.Uint32
 	// nextSend is the earliest time at which more bytes may be sent.
 	nextSend time.Time
 }
@@ -47,6 +52,14 @@ func (l *CopyLimiter) Limit() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.limit
+}
+
+// Copies returns the number of snapshots that the node may send and receive at once.
+func (l *CopyLimiter) Copies() int {
+	if l == nil {
+		return defaultCopies
+	}
+	return int(cmp.Or(l.copies.Load(), defaultCopies))
 }
 
 // PartSize returns how many bytes to send in the next chunk, at most maxSize. A lower rate limit

@@ -349,6 +349,7 @@ func (s *heartbeatStream) handleResponse(response *metasrvpb.HeartbeatResponse, 
 		t.healthAdvice.Store(advice)
 	}
 	t.copyLimiter.SetLimit(response.GetCopyBytesPerSecond())
+	t.copyLimiter.copies.Store(response.GetCopiesPerNode())
 	s.queueDescribeRequests(response)
 	s.startKeySamples(response)
 	s.startHashes(response)

@@ -19,6 +19,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/datanode/internal/dirsize"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -356,7 +357,7 @@ func (s *folderStore[R]) measureSizes(ctx context.Context) {
 			age, grows := time.Since(r.measuredAt), state.LogEnd != r.measuredEnd || state.isFilling()
 			if grows && age >= busyInterval || state.Role == learnerRole && !state.isFilling() || age > max(idleSizeInterval, busyInterval) {
 				r.measuredAt, r.measuredEnd = time.Now(), state.LogEnd
-				r.size.Store(sizeOf(s.dir(state)) + s.sizeOutsideFolder(region))
+				r.size.Store(dirsize.Of(s.dir(state)) + s.sizeOutsideFolder(region))
 			}
 		}
 		select {
@@ -372,16 +373,6 @@ func (s *folderStore[R]) sizeOutsideFolder(region metasrv.RegionID) uint64 {
 		return r.Size()
 	}
 	return 0
-}
-
-func sizeOf(dir string) (bytes uint64) {
-	_ = filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error { // files may vanish
-		if err == nil && !info.IsDir() {
-			bytes += uint64(info.Size())
-		}
-		return nil
-	})
-	return bytes
 }
 
 func (s *folderStore[R]) close() (err error) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 
+	"github.com/metasrv/metasrv/client/datanode/internal/dirsize"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -61,7 +62,7 @@ func (s *folderStore[R]) SaveRollback(ctx context.Context, state ReplicaState, a
 		if r, ok := Replica(s.get(state.Region).replica).(RollbackReplica); ok {
 			return r.SaveRollback(ctx, after, dir)
 		}
-		if err := s.CheckRoomForCopy(sizeOf(s.dir(state))); err != nil {
+		if err := s.CheckRoomForCopy(dirsize.Of(s.dir(state))); err != nil {
 			return err
 		}
 		return os.CopyFS(dir, os.DirFS(s.dir(state)))

@@ -89,7 +89,9 @@ func (r *replica) checkNotBlocked() error {
 // reportProgram implements datanode.AgentConfig.ReportProgram.
 func (s *service) reportProgram() *metasrvpb.ProgramReport {
 	report := &metasrvpb.ProgramReport{StoredDataVersion: uint32(s.storage.dataVersion.Load())}
-	for _, r := range s.storage.intact() {
+	replicas := s.storage.intact()
+	report.Copies = s.reportCopies(replicas)
+	for _, r := range replicas {
 		if b := r.blocked.Load(); b != nil {
 			b.AddTo(report, r.info.Region, r.info.ID)
 		}

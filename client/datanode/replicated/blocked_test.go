@@ -167,23 +167,21 @@ func TestNodeLimitsTheFetchesOfItsBlockedReplicas(t *testing.T) {
 			most = max(most, now-fetched)
 			fetched = now
 		}
-		if most != maxFetches || fetched < regions/2 {
+		if most != 2 || fetched < regions/2 {
 			t.Errorf("the node has fetched %d snapshots, and %d at a time", fetched, most)
 		}
 	})
 }
 
-func TestBlockedReplicaLeavesRoomOnTheDisk(t *testing.T) {
-	const diskBytes, valueBytes = 1 << 20, 10 << 10
+func TestBlockedReplicaLeavesRoomInTheLog(t *testing.T) {
+	const limit, valueBytes = 1 << 20, 10 << 10
 	n := newLocalNode(t, strict.program())
 	r := n.replica(1)
-	n.storage.diskUsage = func() datanode.DiskUsage {
-		return datanode.DiskUsage{Total: diskBytes, Free: diskBytes - uint64(r.log.Bytes())}
-	}
+	n.storage.budget.limit.Store(limit)
 	r.fetches.count(r.leaderBuild.Load()) // it asks for no snapshot
 	r.fetches.pause = math.MaxInt64
 	var err error
-	for seq := 1; err == nil && seq <= diskBytes/valueBytes; seq++ {
+	for seq := 1; err == nil && seq <= limit/valueBytes; seq++ {
 		entries := increments(seq, seq)
 		entries[0].Value = bytes.Repeat([]byte{1}, valueBytes)
 		if seq == 1 {
@@ -195,7 +193,7 @@ func TestBlockedReplicaLeavesRoomOnTheDisk(t *testing.T) {
 		})
 		r.fetches.leaderBuild = r.leaderBuild.Load()
 	}
-	if size := r.log.Bytes(); err == nil || size < diskBytes/3 || size > diskBytes/2 {
+	if size := r.log.Bytes(); err == nil || size < limit/2 || size > limit/2+2*valueBytes {
 		t.Errorf("the log has %d bytes, and the last append ends with %v", size, err)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 
 	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/internal/dirsize"
 	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
@@ -27,9 +28,7 @@ type diskBackend struct {
 	machine, incoming atomic.Pointer[openMachine]
 	// spareMu is held to use the other slot.
 	spareMu sync.Mutex
-	// copiedBytes is the size of the largest copy.
-	copiedBytes atomic.Int64
-	copy        diskCopy
+	copy    diskCopy
 }
 
 func (b *diskBackend) dir(s slot) string { return b.r.path(fmt.Sprint("machine-", s)) }
@@ -190,6 +189,15 @@ func (b *diskBackend) size() (bytes uint64) {
 		}
 	}
 	return bytes
+}
+
+func (b *diskBackend) snapshotBytes() int64 {
+	m := b.machine.Load()
+	if !m.acquire() {
+		return 0
+	}
+	defer m.release()
+	return int64(m.Size() + dirsize.Of(b.dir(m.slot)))
 }
 
 func (b *diskBackend) afterApply(entries []*datanodepb.Entry) func() {

@@ -17,12 +17,8 @@ import (
 	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
 )
 
-const (
-	// checkpointWorkers is the number of replicas that save their headers at a time.
-	checkpointWorkers = 4
-	// A pinned log may grow to minPinnedBytes or twice its copy, within half of the free space.
-	minPinnedBytes = 1 << 30
-)
+// checkpointWorkers is the number of replicas that save their states at a time.
+const checkpointWorkers = 4
 
 // sharedEngine is the Engine of a node.
 type sharedEngine struct {
@@ -86,38 +82,6 @@ func (e *sharedEngine) dropReplicas(ids []sharedlog.ID) error {
 		}
 	}
 	return e.sync()
-}
-
-// shortenEngineLog releases the older half of the log once it has its full size. The other half
-// stays for lagging followers.
-func (s *storage) shortenEngineLog() error {
-	if live, _ := s.logs.Size(); live <= s.logBytes {
-		return nil
-	}
-	old := s.logs.OldEntries(s.logBytes / 2)
-	free := int64(s.diskUsage().Free)
-	var due, unsaved []*replica
-	for _, r := range s.intact() {
-		b := r.backend.(*diskBackend)
-		if old[r.id()] == 0 || r.isPinned(min(free/2, max(minPinnedBytes, 2*b.copiedBytes.Load()))) {
-			continue
-		}
-		due = append(due, r)
-		if r.checkpointSeq.Load() < min(old[r.id()], r.applied().Seq) {
-			unsaved = append(unsaved, r)
-		}
-	}
-	err := s.checkpoint(unsaved...)
-	for _, r := range due {
-		// With the turn, no snapshot replaces the state in between. A closed replica keeps its log.
-		_ = r.withTurn(func() error {
-			if r.LogEnd().Seq > 0 { // a target keeps its header
-				r.log.Release(min(old[r.id()], r.checkpointSeq.Load()))
-			}
-			return nil
-		})
-	}
-	return err
 }
 
 // checkpoint makes the applied states of replicas durable, with one Sync.

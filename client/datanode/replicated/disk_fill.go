@@ -61,13 +61,8 @@ func (b *diskBackend) loadSources(ctx context.Context, sources []source, keep fu
 		}
 	}
 	b.copy.cursors, b.copy.dirty = nil, true
-	pinAll := func() {
-		for _, s := range sources {
-			s.pinLog(sendTimeout)
-		}
-	}
 	for _, s := range sources {
-		pinAll()
+		s.keepForReader(b.r, s.checkpointSeq.Load())
 		v, err := s.backend.(*diskBackend).view()
 		if err != nil {
 			return err
@@ -77,7 +72,6 @@ func (b *diskBackend) loadSources(ctx context.Context, sources []source, keep fu
 			return err
 		}
 		err = v.copyRows(keep, func(rows []Row) error {
-			pinAll()
 			return cmp.Or(ctx.Err(), b.loadRows(b.machine.Load(), rows))
 		})
 		if v.close(); err != nil {
@@ -92,8 +86,8 @@ func (b *diskBackend) loadSources(ctx context.Context, sources []source, keep fu
 func (b *diskBackend) followSources(ctx context.Context, sources []source, keep func(string) bool) error {
 	apply := func(batch Batch) error { return b.applyKept(batch, keep) }
 	for i, s := range sources {
-		s.pinLog(sendTimeout)
 		cursor := &b.copy.cursors[i]
+		s.keepForReader(b.r, cursor.applied.Seq)
 		if err := s.replay(ctx, cursor, s.LogEnd().Seq, apply, true); err != nil {
 			return fmt.Errorf("copy the log of region %s: %w", s.info.Region, err)
 		}

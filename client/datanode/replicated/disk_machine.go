@@ -115,17 +115,15 @@ func (v *view) scan(start, end string, yield func(string, []byte) bool) error {
 	})
 }
 
-// copyRows calls use with batches of the rows whose keys pass keep. A batch may be empty. The log
-// after the view is kept meanwhile.
+// copyRows calls use with batches of the rows whose keys pass keep. A batch may be empty.
 func (v *view) copyRows(keep func(key string) bool, use func([]Row) error) (err error) {
 	const rowOverhead = 64
 	var rows []Row
-	var scanned, total int64
+	var scanned int64
 	flush := func() error {
 		batch := rows
-		rows, scanned, total = nil, 0, total+scanned
-		v.b.r.pinLog(sendTimeout)
-		v.b.copiedBytes.Store(max(v.b.copiedBytes.Load(), total))
+		rows = nil
+		scanned = 0
 		return use(batch)
 	}
 	scanErr := v.scan("", "", func(key string, value []byte) bool {

@@ -95,7 +95,7 @@ func (b *diskBackend) loadRows(m *openMachine, rows []Row) error {
 	if len(rows) == 0 {
 		return nil
 	}
-	if err := b.r.s.storage.checkRoom(loadBytes); err != nil {
+	if err := checkRoom(b.r.s.storage.diskUsage(), loadBytes); err != nil {
 		return err
 	}
 	if err := m.use(func() error { return m.Load(rows) }); err != nil {

@@ -12,13 +12,12 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/conns"
+	"github.com/metasrv/metasrv/client/datanode/internal/copyqueue"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 const (
-	// maxFetches is the number of snapshots that the blocked replicas of a node fetch at a time.
-	maxFetches = 2
 	// The pause after a snapshot begins at minFetchPause, and grows by fetchBackoffFactor with each
 	// further one. It begins anew with another build on the leader, or after twice maxFetchPause.
 	minFetchPause      = 4 * time.Second
@@ -62,31 +61,37 @@ func (r *replica) wantsSnapshot() bool {
 // fetchSnapshot replaces the state of a blocked follower by the leader's. The follower stores
 // entries meanwhile, so it stays in sync.
 func (r *replica) fetchSnapshot() {
-	ctx, cancel := context.WithCancel(r.ctx)
+	ctx, cancel := r.whileServing(context.Background())
 	defer cancel()
-	defer context.AfterFunc(r.s.stopped, cancel)()
-	if r.s.fetchSlots.Acquire(ctx, 1) != nil {
-		return
-	}
-	defer r.s.fetchSlots.Release(1)
-	stalled := time.AfterFunc(sendTimeout, cancel)
-	defer stalled.Stop()
-	stream, err := r.startFetch(ctx)
+	release, err := r.admitSnapshot(ctx, 0, copyqueue.Forever)
 	if err != nil {
 		return // the next round of the upkeep asks again
 	}
+	defer release()
+	stream, err := r.startFetch(ctx)
+	if err != nil {
+		return
+	}
+	stalled := time.AfterFunc(sendTimeout, cancel)
+	defer stalled.Stop()
 	first, err := stream.Recv()
 	if err != nil {
 		r.logger.Debug("the region leader has sent no snapshot", "error", err)
 		return
 	}
 	defer r.fetches.count(r.leaderBuild.Load())
-	parts := &partReader{part: first.GetData(), next: func() ([]byte, error) {
+	next := func() ([]byte, error) {
+		if part := first; part != nil {
+			first = nil
+			return part.GetData(), nil
+		}
 		stalled.Reset(sendTimeout)
+		defer stalled.Stop() // the node's limit may delay the next call
 		part, err := stream.Recv()
 		return part.GetData(), err
-	}}
-	err = r.backend.readSnapshot(parts, func(end datanode.Position, replace func() error) error {
+	}
+	stalled.Stop()
+	err = r.receiveSnapshot(ctx, next, func(end datanode.Position, replace func() error) error {
 		return r.withTurn(func() error { return r.installFetched(end, replace) })
 	})
 	if err != nil && ctx.Err() == nil {
@@ -133,16 +138,18 @@ func (r *replica) unblocks(end datanode.Position) bool {
 // Fetch sends a current snapshot to a blocked follower.
 func (s *service) Fetch(request *datanodepb.FetchRequest, stream datanodepb.Replication_FetchServer) error {
 	r, err := s.node.Lookup(request.GetRoute())
-	if err == nil {
-		err = r.prepareFetch(request)
-	}
 	if err != nil {
 		return datanode.ToGRPC(err)
 	}
-	w := &partWriter{
-		ctx: stream.Context(), limiter: s.node.CopyLimiter(), onPart: func(int64) {},
-		send: func(part []byte) error { return stream.Send(&datanodepb.FetchResponse{Data: part}) },
+	release, err := r.enqueue(stream.Context(), copyqueue.Outgoing, 0, copyqueue.Forever)
+	if err != nil {
+		return datanode.ToGRPC(err)
 	}
+	defer release()
+	if err := r.prepareFetch(request); err != nil {
+		return datanode.ToGRPC(err)
+	}
+	w := &partWriter{ctx: stream.Context(), send: func(part []byte) error { return stream.Send(&datanodepb.FetchResponse{Data: part}) }}
 	_, err = r.backend.writeSnapshot(w)
 	s.metrics.sentSnapshotBytes.Add(float64(w.sent))
 	return datanode.ToGRPC(err)

@@ -1,6 +1,9 @@
 package replicated
 
 import (
+	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -11,7 +14,7 @@ import (
 )
 
 const (
-	// The pause after a snapshot that a follower has failed to install doubles from
+	// The pause after a snapshot that has not brought a follower into sync doubles from
 	// minSnapshotPause to maxSnapshotPause. It is at least snapshotPauseFactor times the attempt.
 	minSnapshotPause, maxSnapshotPause = time.Second, time.Minute
 	snapshotPauseFactor                = 4
@@ -20,11 +23,51 @@ const (
 	storageFailedReason = "STORAGE_FAILED"
 )
 
-// failedSnapshot is the last snapshot for a follower, if it has not installed it.
-type failedSnapshot struct {
+var errOverrun = errors.New("the log after it was no longer kept")
+
+// snapshotBackoff has the snapshots that a follower has got since it was last in sync.
+type snapshotBackoff struct {
+	// err is the error of the last one.
 	err     error
 	pause   time.Duration
 	retryAt time.Time
+}
+
+func (b *snapshotBackoff) checkIsDue() error {
+	if time.Now().Before(b.retryAt) {
+		return fmt.Errorf("the next snapshot follows after a pause, because the last one has not helped: %w", cmp.Or(b.err, errOverrun))
+	}
+	return nil
+}
+
+// count records a snapshot. Of the errors, only those of the follower's storage or program count,
+// because a restart or a broken connection says nothing about the next attempt.
+func (b *snapshotBackoff) count(took time.Duration, err error) {
+	if err != nil && client.Reason(err) != storageFailedReason {
+		return
+	}
+	if err == nil && b.pause == 0 { // one overrun may be chance
+		took = 0
+	}
+	b.err = err
+	b.pause = min(max(minSnapshotPause, 2*b.pause), maxSnapshotPause)
+	b.retryAt = time.Now().Add(max(b.pause, snapshotPauseFactor*took))
+}
+
+// lag is the state of a follower's catch-up. The calls of CatchUp for it don't overlap.
+type lag struct {
+	// keepsUp is true if the last call has reached the end that the log had at its start.
+	keepsUp bool
+	// admission is the place for entries in the follower's queue, or nil.
+	admission *admission
+	snapshots snapshotBackoff
+}
+
+func (l *lag) endAdmission() {
+	if l.admission != nil {
+		l.admission.end()
+		l.admission = nil
+	}
 }
 
 // followerInfo is what a region leader has learned from the responses of a follower's process.
@@ -39,9 +82,9 @@ type followerInfo struct {
 
 // followers has a followerInfo for each node that has had a follower.
 type followers struct {
-	mu              sync.Mutex
-	byNode          map[uint64]followerInfo
-	failedSnapshots map[uint64]failedSnapshot
+	mu     sync.Mutex
+	byNode map[uint64]followerInfo
+	lags   map[*datanode.Follower]*lag
 	// haveOtherBuild is true if a follower may give a write another outcome than the leader.
 	haveOtherBuild atomic.Bool
 }
@@ -52,31 +95,23 @@ func (f *followers) get(node uint64) followerInfo {
 	return f.byNode[node]
 }
 
-// checkSnapshotIsDue returns an error during the pause after a failed snapshot.
-func (f *followers) checkSnapshotIsDue(node uint64) error {
+// lagOf returns the lag of follower, which is kept until ctx is done.
+func (f *followers) lagOf(ctx context.Context, follower *datanode.Follower) *lag {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if failed := f.failedSnapshots[node]; time.Now().Before(failed.retryAt) {
-		return fmt.Errorf("the last snapshot was not installed, and the next one follows after a pause: %w", failed.err)
+	if known := f.lags[follower]; known != nil {
+		return known
 	}
-	return nil
-}
-
-// noteSnapshot records the result of a snapshot. Only an error of the follower's storage or program
-// counts, because a restart or a broken connection says nothing about the next attempt.
-func (f *followers) noteSnapshot(node uint64, took time.Duration, err error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	switch {
-	case err == nil:
-		delete(f.failedSnapshots, node)
-	case client.Reason(err) == storageFailedReason:
-		if f.failedSnapshots == nil {
-			f.failedSnapshots = map[uint64]failedSnapshot{}
-		}
-		pause := min(max(minSnapshotPause, 2*f.failedSnapshots[node].pause), maxSnapshotPause)
-		f.failedSnapshots[node] = failedSnapshot{err: err, pause: pause, retryAt: time.Now().Add(max(pause, snapshotPauseFactor*took))}
+	if f.lags == nil {
+		f.lags = map[*datanode.Follower]*lag{}
 	}
+	f.lags[follower] = &lag{}
+	context.AfterFunc(ctx, func() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		delete(f.lags, follower)
+	})
+	return f.lags[follower]
 }
 
 // noteFollower records what the follower on a node has responded.

@@ -169,7 +169,14 @@ func (e *fileEngine) save() error {
 func (m *fileMachine) faulty() faultyCounters              { return faultyCounters{m.Counts, &m.e.node.faults} }
 func (m *fileMachine) Applied() (datanode.Position, error) { return m.Position, nil }
 func (m *fileMachine) Query(r Read) ([]byte, error)        { return m.faulty().Query(r.Key, r.Query) }
-func (m *fileMachine) Size() uint64                        { return 0 }
+
+func (m *fileMachine) Size() (bytes uint64) {
+	defer m.e.lock()()
+	for key := range m.Counts {
+		bytes += uint64(len(key))
+	}
+	return bytes
+}
 
 func (m *fileMachine) Apply(b Batch) error {
 	if err := m.e.node.faults.before("Batch"); err != nil {

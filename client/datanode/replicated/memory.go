@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/metasrv/metasrv"
@@ -20,12 +21,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-const (
-	// firstSnapshotSeq is low, so that even a small test shows a faulty Snapshot or Restore.
-	firstSnapshotSeq = 2
-	// maxPinnedSnapshots bounds a pinned log, in intervals between snapshots.
-	maxPinnedSnapshots = 10
-)
+// firstSnapshotSeq is low, so that even a small test shows a faulty Snapshot or Restore.
+const firstSnapshotSeq = 2
 
 var errNoScanner = metasrv.ErrNodeLacksAbility.With("the state machine has no method Scan")
 
@@ -131,8 +128,11 @@ type memoryBackend struct {
 	memoryMachine
 	r          *replica
 	newMachine func(datanode.ReplicaInfo) StateMachine
-	// A snapshot is due once logBytes exceeds minLogBytes and fileBytes. The turn guards them.
-	logBytes, minLogBytes, fileBytes int64
+	// A snapshot is due once logBytes exceeds minLogBytes and fileBytes.
+	logBytes, fileBytes atomic.Int64
+	minLogBytes         int64
+	// measuredSeq is the last entry whose state has a known size. The turn guards it.
+	measuredSeq uint64
 	// author is the build that has saved the snapshot file. The turn guards it.
 	author string
 }
@@ -158,6 +158,9 @@ func (b *memoryBackend) load() (header *datanodepb.SnapshotHeader, err error) {
 		b.r.setProgress(progressOf(header))
 		b.author = header.GetBuild()
 		b.measureFile()
+		if datanode.CheckFileExists(b.r.path(fallbackFile)) == nil {
+			b.r.keepForSelf(0)
+		}
 	}
 	return header, err
 }
@@ -173,8 +176,10 @@ func (b *memoryBackend) restore(path string, info datanode.ReplicaInfo) (m memor
 
 func (b *memoryBackend) measureFile() {
 	if info, err := os.Stat(b.r.path(snapshotFile)); err == nil {
-		b.fileBytes = info.Size()
+		b.fileBytes.Store(info.Size())
 	}
+	b.logBytes.Store(0)
+	b.measuredSeq = b.r.applied().Seq
 }
 
 func (b *memoryBackend) query(read Read) ([]byte, error) {
@@ -200,18 +205,21 @@ func (b *memoryBackend) scan(start, end string, yield func(string, []byte) bool)
 // keepPosition has nothing to do, because the kit keeps the position.
 func (b *memoryBackend) keepPosition(datanode.Position) error { return nil }
 
-func (b *memoryBackend) size() uint64 { return uint64(b.r.log.Bytes()) }
+// size leaves out the entries that the snapshot has, because they are no part of the state.
+func (b *memoryBackend) size() uint64 { return uint64(b.logBytes.Load()) }
+
+func (b *memoryBackend) snapshotBytes() int64 { return b.fileBytes.Load() }
 
 func (b *memoryBackend) afterApply(entries []*datanodepb.Entry) func() {
 	for _, e := range entries {
-		b.logBytes += int64(sharedlog.EntrySize(e))
+		b.logBytes.Add(int64(sharedlog.EntrySize(e)))
 	}
 	seq := b.r.applied().Seq
 	first := b.r.checkpointSeq.Load() == 0 && seq-uint64(len(entries)) < firstSnapshotSeq && seq >= firstSnapshotSeq
 	switch {
 	case b.r.wantsHash(entries):
 		return func() { b.r.recordHash(seq, b.hash) }
-	case first || b.logBytes > max(b.minLogBytes, b.fileBytes):
+	case first || b.logBytes.Load() > max(b.minLogBytes, b.fileBytes.Load()):
 		return b.compact
 	}
 	return nil
@@ -224,13 +232,13 @@ func (b *memoryBackend) hash() ([]byte, error) {
 	return hashRows(b.scan)
 }
 
-// compact saves a snapshot, and releases the entries before the previous one.
+// compact saves a snapshot, and lets the entries before the previous one go.
 func (b *memoryBackend) compact() {
 	previous := b.r.checkpointSeq.Load()
-	if err := b.save(); err != nil {
-		b.logger.Error("no snapshot was saved, so the log keeps growing", "error", err)
-	} else if !b.r.isPinned(maxPinnedSnapshots * max(b.minLogBytes, b.fileBytes, batchBytes)) {
-		b.r.log.Release(previous)
+	err := b.save()
+	b.r.noteSave(err)
+	if err == nil {
+		b.r.keepForSelf(previous)
 	}
 }
 
@@ -240,7 +248,7 @@ func (b *memoryBackend) save() error {
 	if b.StateMachine == nil {
 		return cmp.Or(b.r.checkNotBlocked(), error(errClosed))
 	}
-	b.logBytes = 0
+	b.logBytes.Store(0) // also after a failure, which is not repeated with each entry
 	if err := b.keepFallback(); err != nil {
 		return err
 	}

@@ -15,7 +15,7 @@ const fallbackFile = "snapshot-fallback"
 // has the turn.
 func (b *memoryBackend) keepFallback() error {
 	r := b.r
-	mayGoBack := r.blocked.Load() != nil || r.applied().Seq < r.replayThrough
+	mayGoBack := r.mayNeedPreviousBuild()
 	if mayGoBack && b.author == r.s.build.name { // an earlier save has kept it
 		return nil
 	}

@@ -39,7 +39,7 @@ type heldState struct {
 // copySources only checks the space. A write may change any key, so only CopyKeys can divide the
 // state, after the last write.
 func (b *memoryBackend) copySources(context.Context, []source, func(string) bool) error {
-	return b.r.s.storage.checkRoom(0)
+	return checkRoom(b.r.s.storage.diskUsage(), 0)
 }
 
 func (b *memoryBackend) completeCopy(ctx context.Context, sources []source, keep func(string) bool) (err error) {
@@ -165,7 +165,7 @@ func (s source) mayBeLarge() bool {
 		return true
 	}
 	file, err := os.Stat(s.path(snapshotFile))
-	return err != nil || file.Size()+s.log.Bytes() > batchBytes
+	return err != nil || file.Size()+int64(s.Size()) > batchBytes
 }
 
 func (b *memoryBackend) endCopy() {}

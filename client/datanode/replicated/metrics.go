@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/datanode/internal/copyqueue"
 )
 
 const metricPrefix = "metasrv_datanode_"
@@ -27,6 +28,7 @@ type metrics struct {
 
 	logBytes, appliedEntries, pacedGroups prometheus.Counter
 	sentSnapshotBytes, installedSnapshots prometheus.Counter
+	sentCatchUpBytes                      prometheus.Counter
 	damagedReplicas, damagedFiles         prometheus.Counter
 }
 
@@ -55,6 +57,7 @@ func newMetrics() *metrics {
 		appliedEntries:     counter("applied_entries_total", "Log entries applied to state machines."),
 		pacedGroups:        counter("paced_groups_total", "Groups of writes that were delayed to share syncs and messages."),
 		sentSnapshotBytes:  counter("snapshot_sent_bytes_total", "Bytes of the snapshots sent to other datanodes."),
+		sentCatchUpBytes:   counter("catch_up_sent_bytes_total", "Bytes of the log entries sent to followers that writes don't wait for."),
 		installedSnapshots: counter("snapshots_installed_total", "Snapshots received from other datanodes."),
 		damagedReplicas:    counter("damaged_replicas_total", "Replicas that could not be opened, or were stopped because of damage."),
 		damagedFiles:       counter("file_damages_total", "Damage found in the log at the start, or in a file that an intact state has replaced."),
@@ -79,7 +82,7 @@ func (m *metrics) observeSync(bytes int, took time.Duration) {
 	m.syncs.Observe(took.Seconds())
 }
 
-func (m *metrics) addGauges(s *storage) {
+func (m *metrics) addGauges(s *storage, copies *copyqueue.Queue) {
 	gauge := func(name, help string, value func() float64) {
 		m.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: metricPrefix + name, Help: help}, value))
 	}
@@ -93,8 +96,12 @@ func (m *metrics) addGauges(s *storage) {
 		return count
 	})
 	gauge("log_size_bytes", "Bytes of the records in the log's files.", func() float64 {
-		_, total := s.logs.Size()
-		return float64(total)
+		return float64(s.logs.Usage().Total)
+	})
+	gauge("log_limit_bytes", "Bytes that the log's files may take at the moment.", func() float64 { return float64(s.budget.limit.Load()) })
+	gauge("waiting_copies", "Copies from and to the node that wait for their turn.", func() float64 {
+		waiting, _ := copies.Copies()
+		return float64(len(waiting))
 	})
 	gauge("write_ids_bytes", "Bytes of the ids and results that are kept for retries.", func() (sum float64) {
 		for _, r := range s.intact() {

@@ -36,9 +36,7 @@ func TestPreparedTargetSurvivesRestarts(t *testing.T) {
 				if rewroteFile != isLarge || target.LogEnd() != (datanode.Position{}) {
 					t.Errorf("%d writes: the pause has written a file: %t, and the log ends at %v", writes, rewroteFile, target.LogEnd())
 				}
-				if n.storage.logBytes = 0; n.storage.engine != nil {
-					n.must(n.storage.shortenEngineLog())
-				}
+				target.giveUpLog()
 				n.must(beforeCrash(target))
 				n.restart()
 				if target = n.replica(1); target.LogEnd().Seq == 0 {

@@ -15,6 +15,11 @@ import (
 
 // Append stores entries of the leader, and applies committed ones.
 func (s *service) Append(ctx context.Context, request *datanodepb.AppendRequest) (resp *datanodepb.AppendResponse, err error) {
+	if request.GetBuild() == "" {
+		if err := s.admitLegacyLeader(ctx, request.GetRoute()); err != nil {
+			return nil, datanode.ToGRPC(err)
+		}
+	}
 	var r *replica
 	ack, err := s.node.Follow(ctx, request.GetRoute(), func(found *replica) (bytes int, err error) {
 		for _, e := range request.GetEntries() {
@@ -54,17 +59,21 @@ func (r *replica) receive(request *datanodepb.AppendRequest) (*datanodepb.Append
 	if resp.GetAck() == nil {
 		return resp, nil
 	}
+	replicated := request.GetCommittedSequence() // a leader of release 0.4.0 keeps nothing for others
+	if request.ReplicatedSequence != nil {
+		replicated = request.GetReplicatedSequence()
+	}
+	r.retention.replicatedSeq.Store(replicated)
 	return resp, r.adoptLeaderOutcomes(request, resp.GetAck().GetLogSequence())
 }
 
-// admitEntries prepares the folder for entries. A blocked replica can't shorten its log, so it must
-// leave as much space free as that log takes.
+// admitEntries prepares the folder for entries.
 func (r *replica) admitEntries(entries []*datanodepb.Entry) error {
 	if len(entries) == 0 {
 		return nil
 	}
-	if blocked := r.checkNotBlocked(); blocked != nil && r.s.storage.checkRoom(uint64(r.log.Bytes())) != nil {
-		return blocked
+	if err := r.checkLogMayGrow(); err != nil {
+		return err
 	}
 	return r.s.storage.noteDataVersion(entries[len(entries)-1].GetDataVersion())
 }
@@ -154,11 +163,16 @@ func (s *service) Install(stream datanodepb.Replication_InstallServer) error {
 	if err != nil {
 		return datanode.ToGRPC(err)
 	}
-	parts := &partReader{next: func() ([]byte, error) {
+	release, err := r.admitInstall(stream.Context())
+	if err != nil {
+		return datanode.ToGRPC(err)
+	}
+	defer release()
+	next := func() ([]byte, error) {
 		request, err := stream.Recv()
 		return request.GetData(), err
-	}}
-	err = r.backend.readSnapshot(parts, func(end datanode.Position, replace func() error) error {
+	}
+	err = r.receiveSnapshot(stream.Context(), next, func(end datanode.Position, replace func() error) error {
 		_, err := s.node.Follow(stream.Context(), first.GetRoute(), func(*replica) (int, error) {
 			return 0, r.withTurn(func() error { return r.install(end, first.GetRoute().GetLeaderEpoch(), replace) })
 		})
@@ -199,7 +213,7 @@ func (r *replica) replaceState(replace func() error) error {
 	}
 	if r.blocked.Swap(blocked) != nil && blocked == nil {
 		r.logger.Info("the region leader's snapshot has unblocked the replica")
-		r.log.Release(r.checkpointSeq.Load())
+		r.giveUpLog()
 	}
 	r.s.metrics.installedSnapshots.Inc()
 	return nil

@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"golang.org/x/sync/semaphore"
 
@@ -47,6 +46,8 @@ type backend interface {
 	// The other methods lock by themselves.
 	scan(start, end string, yield func(key string, value []byte) bool) error
 	size() uint64
+	// snapshotBytes estimates what the state takes on the disk of a peer.
+	snapshotBytes() int64
 	// checkpoint makes the applied state durable.
 	checkpoint() error
 	// writeSnapshot writes a snapshot for a peer, and returns its last entry.
@@ -89,8 +90,7 @@ type replica struct {
 	current atomic.Pointer[frozenProgress]
 	// checkpointSeq is the last entry of the durable state.
 	checkpointSeq atomic.Uint64
-	// pinnedUntil is the Unix time until which a lagging follower or a split needs the log.
-	pinnedUntil atomic.Int64
+	retention     retention
 	// preparedBytes is the size of the prepared snapshot in the replica's log, or 0.
 	preparedBytes atomic.Int64
 
@@ -103,6 +103,7 @@ type replica struct {
 	// blocked is nil unless the program can't go on with the log.
 	blocked atomic.Pointer[blockage]
 	fetches fetchBackoff
+	intake  intake
 
 	outcomeState
 	leaderState
@@ -202,7 +203,11 @@ func (r *replica) applied() datanode.Position { return r.current.Load().applied 
 func (r *replica) setProgress(p progress) {
 	r.progress = p
 	r.current.Store(p.freeze())
+	r.retention.mu.Lock()
+	defer r.retention.mu.Unlock()
 	r.checkpointSeq.Store(p.applied.Seq)
+	r.retention.ownSeq = p.applied.Seq
+	r.retention.markedSeq = 0
 }
 
 // withTurn calls fn while the state can't change otherwise.
@@ -212,18 +217,6 @@ func (r *replica) withTurn(fn func() error) error {
 	}
 	defer r.turn.Release(1)
 	return fn()
-}
-
-// pinLog keeps the log for a while. Otherwise a slow follower could need one snapshot after the
-// other.
-func (r *replica) pinLog(d time.Duration) {
-	r.pinnedUntil.Store(max(r.pinnedUntil.Load(), time.Now().Add(d).Unix()))
-}
-
-// isPinned reports whether the log must be kept. A follower that never catches up may keep
-// maxBytes.
-func (r *replica) isPinned(maxBytes int64) bool {
-	return time.Now().Unix() < r.pinnedUntil.Load() && r.log.Bytes() < maxBytes
 }
 
 // LogEnd implements datanode.Replica. The snapshot of a target doesn't count as an entry.

@@ -74,6 +74,10 @@ type Config struct {
 	// LogBytes replaces SnapshotBytes for an Engine. It is the size of the node's log at which the
 	// engine syncs, and the older half is deleted. The default is 128 MiB, or less on a small disk.
 	LogBytes int64
+	// MaxLogBytes limits the log of all replicas of the node. Within it, the log is kept for absent
+	// followers, so that they need no snapshots. Near it, states are saved earlier than the two
+	// settings above say. The default is a sixth of the disk, up to 8 GiB.
+	MaxLogBytes int64
 	// Metrics gets the Prometheus metrics of the datanode. It may be nil.
 	Metrics prometheus.Registerer
 	// MetricsAddr is a host:port at which /metrics has them, over plain HTTP. It may be empty.
@@ -102,12 +106,15 @@ type program struct {
 	// openEngine is nil for a StateMachine.
 	openEngine                   func(dir string) (Engine, error)
 	takesSchemas, splits, hashes bool
+	// diskUsage measures the disk of the data folder.
+	diskUsage func(*datanode.Folder) datanode.DiskUsage
 }
 
 func memoryProgram[M StateMachine](snapshotBytes int64, newMachine func(datanode.ReplicaInfo) M) program {
 	create := func(info datanode.ReplicaInfo) StateMachine { return newMachine(info) }
 	return program{
 		newBackend:   func(r *replica) backend { return &memoryBackend{r: r, newMachine: create, minLogBytes: snapshotBytes} },
+		diskUsage:    (*datanode.Folder).DiskUsage,
 		takesSchemas: implements[M, SchemaMachine](),
 		splits:       implements[M, Splitter](),
 		hashes:       implements[M, Hasher]() || implements[M, Scanner](),
@@ -118,6 +125,7 @@ func engineProgram[E Engine](open func(dir string) (E, error)) program {
 	return program{
 		newBackend:   func(r *replica) backend { return &diskBackend{r: r, engine: r.s.storage.engine} },
 		openEngine:   func(dir string) (Engine, error) { return open(dir) },
+		diskUsage:    (*datanode.Folder).DiskUsage,
 		takesSchemas: implements[E, SchemaEngine](),
 		splits:       implements[E, SplittableEngine](),
 		hashes:       true,

@@ -29,7 +29,8 @@ type savedRow struct {
 // SaveRollback implements datanode.RollbackReplica. If the log lacks the position, it saves the
 // state, and the entries after that.
 func (r *replica) SaveRollback(_ context.Context, after datanode.Position, dir string) error {
-	r.pinLog(sendTimeout)
+	r.keepForReader(r, r.log.Start().Seq)
+	defer r.forgetReader(r)
 	return datanode.WriteRollbackLog(dir, func(w io.Writer) (err error) {
 		encoder := json.NewEncoder(w)
 		if !r.log.Has(after) {

@@ -20,6 +20,7 @@ import (
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/conns"
 	"github.com/metasrv/metasrv/client/datanode/internal/callstream"
+	"github.com/metasrv/metasrv/client/datanode/internal/copyqueue"
 	"github.com/metasrv/metasrv/client/datanode/internal/pacer"
 	"github.com/metasrv/metasrv/client/startup"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
@@ -40,7 +41,7 @@ const (
 )
 
 func runDatanode(ctx context.Context, cfg Config, p program) (err error) {
-	if err := cfg.Validate(); err != nil {
+	if err := cmp.Or(cfg.Validate(), cfg.checkLogSizes()); err != nil {
 		return err
 	}
 	if err := cfg.prepareConnections(); err != nil {
@@ -73,6 +74,7 @@ func runDatanode(ctx context.Context, cfg Config, p program) (err error) {
 	if running.Err() == nil {
 		err = s.serve(cfg, s.register, func(work *sync.WaitGroup) error {
 			s.storage.maintain(s.stopped, work)
+			work.Go(s.refreshCopies)
 			return s.node.Run(running)
 		})
 	}
@@ -115,7 +117,7 @@ func (s *service) register(server *grpc.Server) {
 
 func (s *service) open(cfg Config) (err error) {
 	s.pacer = pacer.New(cfg.pacingCondition())
-	s.fetchSlots = semaphore.NewWeighted(maxFetches)
+	s.copies = copyqueue.New(func() int { return s.node.CopyLimiter().Copies() })
 	s.versionSlots = semaphore.NewWeighted(maxVersionEntries)
 	cfg.ReportProgram = s.reportProgram
 	cfg.WithoutAbilities |= s.missingAbilities()
@@ -126,14 +128,14 @@ func (s *service) open(cfg Config) (err error) {
 		cfg.Pinger = s
 	}
 	s.node, err = datanode.OpenShared(cfg.Config, func(folder *datanode.Folder) (_ io.Closer, err error) {
-		s.storage, err = s.openStorage(folder, cfg.LogBytes)
+		s.storage, err = s.openStorage(folder, cfg)
 		return s.storage, err
 	}, s.openReplica)
 	if err != nil {
 		return err
 	}
 	s.opened.Store(true)
-	s.metrics.addGauges(s.storage)
+	s.metrics.addGauges(s.storage, s.copies)
 	s.peers = newPool(s.node.Client(), s.node.Self().Cluster, cfg.DialOptions)
 	s.streams = callstream.NewClient(datanodepb.Replication_Append_FullMethodName, datanodepb.Replication_AppendStream_FullMethodName, sendTimeout)
 	return nil

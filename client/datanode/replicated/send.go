@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -25,12 +23,12 @@ import (
 const (
 	// sendTimeout limits one Append, and one part of a snapshot. Keepalive finds dead nodes sooner.
 	sendTimeout = 2 * time.Minute
-	// minInstallRate is the assumed speed at which a follower loads a snapshot, in bytes per
-	// second.
-	minInstallRate = 1 << 20
 	// maxSearchSteps limits the search for a common entry: the two ends, the follower's applied
-	// entry, and the same after a snapshot.
-	maxSearchSteps = 8
+	// entry or the one that is kept for it, and the same after a snapshot.
+	maxSearchSteps = 10
+	// Entries of up to smallCatchUpBytes need no place in the follower's queue. A place is given up
+	// after maxAdmissionTime, so that a region that never catches up keeps no other one waiting.
+	smallCatchUpBytes, maxAdmissionTime = 64 << 10, 10 * time.Second
 )
 
 // sender is one call of CatchUp.
@@ -39,6 +37,7 @@ type sender struct {
 	conn *grpc.ClientConn
 	datanode.Progress
 	known followerInfo
+	lag   *lag
 }
 
 // CatchUp implements datanode.Replica.
@@ -48,16 +47,33 @@ func (r *replica) CatchUp(ctx context.Context, f *datanode.Follower) (ack *datan
 		return nil, err
 	}
 	s.known = r.followers.get(s.Peer.GetId())
+	s.lag = r.followers.lagOf(ctx, f)
 	if s.Known {
 		after = s.Match.Seq
 	} else {
 		s.known.recorded = 0
 	}
+	if s.Required {
+		s.lag.snapshots = snapshotBackoff{}
+	}
+	ack, err = s.catchUp(ctx, after)
+	s.lag.keepsUp = err == nil && ack.GetLogSequence() >= s.Route.GetLogSequence()
+	if err != nil || s.lag.keepsUp || s.Required {
+		s.lag.endAdmission()
+	}
+	return ack, err
+}
+
+// catchUp searches for a common entry, beginning with after, and sends what follows it.
+func (s *sender) catchUp(ctx context.Context, after uint64) (*datanode.Ack, error) {
 	for range maxSearchSteps {
 		resp, err := s.sendEntries(ctx, after)
-		if after = resp.GetRetrySequence(); errors.Is(err, sharedlog.ErrNotInLog) || resp.GetNeedsSnapshot() {
+		if errors.Is(err, sharedlog.ErrNotInLog) || resp.GetNeedsSnapshot() {
+			s.lag.endAdmission()
 			after, err = s.sendSnapshotWhenDue(ctx)
 			s.known.recorded = 0
+		} else if err == nil && resp.GetAck() == nil {
+			after = s.nextGuess(after, resp.GetRetrySequence())
 		}
 		if err != nil || resp.GetAck() != nil {
 			return resp.GetAck(), err
@@ -66,10 +82,36 @@ func (r *replica) CatchUp(ctx context.Context, f *datanode.Follower) (ack *datan
 	return nil, errors.New("the logs have no common entry")
 }
 
+// nextGuess returns the entry to try after a follower has refused tried. A restarted follower with
+// a stale tail goes back to its checkpoint, although it has the entries that it had acknowledged.
+func (s *sender) nextGuess(tried, retry uint64) uint64 {
+	if kept := s.r.keptForFollower(s.Route); retry < kept && kept < tried {
+		return kept
+	}
+	return retry
+}
+
+// admitEntries waits until the follower has the memory for a request with that many bytes of
+// entries. The requests of a follower that keeps up are ordinary replication.
+func (s *sender) admitEntries(ctx context.Context, bytes int, complete bool) (err error) {
+	if s.lag.keepsUp && complete || bytes <= smallCatchUpBytes {
+		return nil
+	}
+	if a := s.lag.admission; a != nil && bytes <= 2*a.bytes && time.Since(a.began) < maxAdmissionTime {
+		return nil
+	}
+	s.lag.endAdmission()
+	s.lag.admission, err = s.awaitAdmission(ctx, bytes, false)
+	return err
+}
+
 func (s *sender) sendEntries(ctx context.Context, after uint64) (*datanodepb.AppendResponse, error) {
 	request, err := s.newRequest(ctx, after)
 	if err != nil {
 		return nil, err
+	}
+	if !s.Required && len(request.GetEntries()) > 0 {
+		s.r.s.metrics.sentCatchUpBytes.Add(float64(proto.Size(request)))
 	}
 	resp := &datanodepb.AppendResponse{}
 	err = s.r.s.streams.Invoke(ctx, s.conn, request, resp)
@@ -86,9 +128,7 @@ func (s *sender) sendEntries(ctx context.Context, after uint64) (*datanodepb.App
 	if resp.GetAck() == nil {
 		return resp, nil
 	}
-	if !request.Complete && !s.Required {
-		s.r.pinLog(sendTimeout)
-	}
+	s.r.keepForFollower(s.Route, resp.GetAck().GetLogSequence())
 	if s.known.recorded > 0 && s.known.incarnation != resp.Ack.GetIncarnation() || lacksEarlierOutcomes(request, resp) { // as after a restart
 		s.known.recorded = 0
 		return &datanodepb.AppendResponse{RetrySequence: resp.Ack.GetLogSequence()}, nil
@@ -109,13 +149,19 @@ func lacksEarlierOutcomes(request *datanodepb.AppendRequest, resp *datanodepb.Ap
 
 func (s *sender) newRequest(ctx context.Context, after uint64) (*datanodepb.AppendRequest, error) {
 	r := s.r
-	if after == 0 && r.s.storage.engine != nil && r.applied().Seq > 0 && !s.Required {
+	if after == 0 && r.s.storage.engine != nil && r.applied().Seq > 0 && s.Backlog > 0 {
 		return nil, sharedlog.ErrNotInLog // so even a small test shows a faulty Scan or Load
 	}
 	end, throttled := r.LogEnd().Seq, after < s.Backlog
 	last, size := end, batchBytes
 	if throttled {
 		last, size = s.Backlog, r.s.node.CopyLimiter().PartSize(size)
+	}
+	if !s.Required {
+		bytes := r.log.ReadBytes(after, last, size)
+		if err := s.admitEntries(ctx, bytes, last == end && r.log.ReadBytes(after, last, bytes+1) == bytes); err != nil {
+			return nil, err
+		}
 	}
 	previous, entries, err := r.readLog(after, last, size)
 	if err != nil {
@@ -127,6 +173,7 @@ func (s *sender) newRequest(ctx context.Context, after uint64) (*datanodepb.Appe
 		Route: s.Route, PreviousEpoch: previous.Epoch, PreviousSequence: after, Entries: entries,
 		CommittedSequence: s.Committed, Complete: last == end,
 		Outcomes: outcomes.AfterLastGap(unsent), LeaderPrevails: !s.InSync, Build: r.s.build.name,
+		ReplicatedSequence: new(r.retention.replicatedSeq.Load()),
 	}
 	if unsent != request.Outcomes {
 		request.OutcomesWithGaps = unsent
@@ -138,89 +185,4 @@ func (s *sender) newRequest(ctx context.Context, after uint64) (*datanodepb.Appe
 		err = r.s.node.CopyLimiter().Wait(ctx, proto.Size(request))
 	}
 	return request, err
-}
-
-// partWriter sends a snapshot in parts. onPart gets the number of bytes so far.
-type partWriter struct {
-	ctx     context.Context
-	send    func(part []byte) error
-	limiter *client.CopyLimiter
-	onPart  func(sent int64)
-	sent    int64
-}
-
-func (w *partWriter) Write(p []byte) (int, error) {
-	for part := range slices.Chunk(p, w.limiter.PartSize(batchBytes)) {
-		w.sent += int64(len(part))
-		w.onPart(w.sent)
-		if err := w.limiter.Wait(w.ctx, len(part)); err != nil {
-			return 0, err
-		}
-		if err := w.send(part); err != nil {
-			return 0, err
-		}
-	}
-	return len(p), nil
-}
-
-func sendInstall(stream datanodepb.Replication_InstallClient, request *datanodepb.InstallRequest) error {
-	if err := stream.Send(request); !errors.Is(err, io.EOF) {
-		return err
-	}
-	_, err := stream.CloseAndRecv() // it has the follower's error
-	return cmp.Or(err, io.ErrClosedPipe)
-}
-
-// sendSnapshotWhenDue is sendSnapshot, with pauses for a follower that can't install snapshots.
-func (s *sender) sendSnapshotWhenDue(ctx context.Context) (seq uint64, err error) {
-	node := s.Peer.GetId()
-	if err := cmp.Or(s.checkSnapshotIsUsable(), s.r.followers.checkSnapshotIsDue(node)); err != nil {
-		return 0, err
-	}
-	began := time.Now()
-	seq, err = s.sendSnapshot(ctx)
-	s.r.followers.noteSnapshot(node, time.Since(began), err)
-	return seq, err
-}
-
-// sendSnapshot sends the state, and returns its last entry.
-func (s *sender) sendSnapshot(ctx context.Context) (seq uint64, err error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	stalled := time.AfterFunc(sendTimeout, cancel)
-	defer stalled.Stop()
-	w := &partWriter{ctx: ctx, onPart: func(sent int64) {
-		timeout := sendTimeout + time.Duration(sent/minInstallRate)*time.Second
-		stalled.Reset(timeout)
-		s.r.pinLog(timeout)
-	}}
-	if s.Backlog > 0 {
-		w.limiter = s.r.s.node.CopyLimiter()
-	}
-	stream, err := datanodepb.NewReplicationClient(s.conn).Install(ctx)
-	if err != nil {
-		return 0, err
-	}
-	if err := sendInstall(stream, &datanodepb.InstallRequest{Route: s.Route}); err != nil {
-		return 0, err
-	}
-	w.send = func(part []byte) error { return sendInstall(stream, &datanodepb.InstallRequest{Data: part}) }
-	defer func() { s.r.s.metrics.sentSnapshotBytes.Add(float64(w.sent)) }()
-	s.r.pinLog(sendTimeout)
-	if seq, err = s.r.backend.writeSnapshot(w); err == nil {
-		_, err = stream.CloseAndRecv()
-	}
-	return seq, err
-}
-
-// checkSnapshotIsUsable returns an error if the state is wrong, or has a data version that the
-// follower is known to lack.
-func (s *sender) checkSnapshotIsUsable() error {
-	if b := s.r.blocked.Load(); b != nil && (b.NeedsSnapshot || b.seq == 0) {
-		return s.r.checkNotBlocked()
-	}
-	if s.known.versions == nil {
-		return nil
-	}
-	return s.r.checkReadableBy(*s.known.versions)
 }

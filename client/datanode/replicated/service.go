@@ -10,6 +10,7 @@ import (
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/conns"
 	"github.com/metasrv/metasrv/client/datanode/internal/callstream"
+	"github.com/metasrv/metasrv/client/datanode/internal/copyqueue"
 	"github.com/metasrv/metasrv/client/datanode/internal/pacer"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -26,8 +27,12 @@ type service struct {
 	peers   *conns.Pool
 	streams *callstream.Client
 	pacer   *pacer.Pacer
-	// fetchSlots has maxFetches, and versionSlots has maxVersionEntries.
-	fetchSlots, versionSlots *semaphore.Weighted
+	copies  *copyqueue.Queue
+	// retryCopiesAt is when a replica may get a snapshot again after it has failed to install one,
+	// in Unix nanoseconds.
+	retryCopiesAt atomic.Int64
+	// versionSlots has maxVersionEntries.
+	versionSlots *semaphore.Weighted
 	// opened is true once node is set.
 	opened atomic.Bool
 }

@@ -22,7 +22,7 @@ import (
 // tables of Client.CreateSharedTable, and only while it has leases from metasrv.
 //
 // The tables can't be split, merged, truncated or altered, whatever methods M has. Config.Dir,
-// PaceWrites and LogBytes are ignored. docs/shared-storage.md is the guide.
+// PaceWrites, LogBytes and MaxLogBytes are ignored. docs/shared-storage.md is the guide.
 func RunShared[M StateMachine](ctx context.Context, cfg Config, store shared.Store, newMachine func(datanode.ReplicaInfo) M) error {
 	warnIfUnversioned[M](cfg)
 	return runShared(ctx, cfg, store, func(info datanode.ReplicaInfo) StateMachine { return newMachine(info) })

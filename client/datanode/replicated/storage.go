@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"log/slog"
@@ -27,10 +26,10 @@ const (
 	logDir      = "log"
 	engineDir   = "engine"
 	journalFile = "outcomes"
-	// A segment has maxSegmentBytes, and the log of an engine defaultLogBytes. On a small disk,
-	// they have these fractions of it.
-	maxSegmentBytes, segmentsPerDisk = 16 << 20, 128
-	defaultLogBytes, logsPerDisk     = 128 << 20, 16
+	// A segment has maxSegmentBytes, or this fraction of the log's limit.
+	maxSegmentBytes, segmentsPerLimit = 16 << 20, 32
+	// The file of the outcomes is rewritten after maxJournalGrowth, or this fraction of the disk.
+	maxJournalGrowth, journalGrowthsPerDisk = 8 << 20, 256
 	// maintenanceInterval is the pause between two rounds of each background job.
 	maintenanceInterval = time.Second
 )
@@ -44,9 +43,9 @@ type storage struct {
 	engine  *sharedEngine
 	logger  *slog.Logger
 	// diskUsage measures the folder's file system.
-	diskUsage func() datanode.DiskUsage
-	// logBytes is the size at which the log of an engine is shortened.
-	logBytes int64
+	diskUsage    func() datanode.DiskUsage
+	budget       *logBudget
+	segmentBytes int64
 	// dataVersion is the highest one that a replica has stored.
 	dataVersion atomic.Uint64
 	// preparedBytes is the size of the snapshots in the logs of targets, up to preparedLimit.
@@ -60,12 +59,13 @@ type storage struct {
 	replicas map[sharedlog.ID]*replica
 }
 
-// openStorage opens the shared files. logBytes may be 0.
-func (s *service) openStorage(folder *datanode.Folder, logBytes int64) (*storage, error) {
-	disk := int64(cmp.Or(folder.DiskUsage().Total, math.MaxInt64))
-	logBytes = cmp.Or(logBytes, min(defaultLogBytes, disk/logsPerDisk))
+// openStorage opens the shared files.
+func (s *service) openStorage(folder *datanode.Folder, cfg Config) (*storage, error) {
+	disk := int64(cmp.Or(s.diskUsage(folder).Total, math.MaxInt64))
+	budget := newLogBudget(cfg, disk)
+	segmentBytes := min(maxSegmentBytes, budget.maxBytes/segmentsPerLimit, budget.syncBytes/4)
 	logs, err := sharedlog.Open(sharedlog.Config{
-		Dir: filepath.Join(folder.Path(), logDir), SegmentBytes: min(maxSegmentBytes, disk/segmentsPerDisk, logBytes/4),
+		Dir: filepath.Join(folder.Path(), logDir), SegmentBytes: segmentBytes,
 		Logger: s.logger,
 		OnSync: func(bytes int, took time.Duration) error {
 			s.metrics.observeSync(bytes, took)
@@ -76,11 +76,13 @@ func (s *service) openStorage(folder *datanode.Folder, logBytes int64) (*storage
 		return nil, err
 	}
 	s.metrics.damagedFiles.Add(float64(logs.Findings()))
-	st := &storage{folder: folder, logs: logs, logger: s.logger, logBytes: logBytes, replicas: map[sharedlog.ID]*replica{}}
-	st.diskUsage = folder.DiskUsage
+	st := &storage{folder: folder, logs: logs, logger: s.logger, budget: budget, segmentBytes: segmentBytes, replicas: map[sharedlog.ID]*replica{}}
+	st.diskUsage = func() datanode.DiskUsage { return s.diskUsage(folder) }
+	budget.markedAt = -logs.LiveBytes()
+	budget.limit.Store(budget.maxBytes)
 	st.preparedLimit = min(maxPreparedLimit, disk/preparedLimitsPerDisk)
 	st.journal, err = outcomes.Open(outcomes.Config{
-		Path: filepath.Join(folder.Path(), journalFile), MinRewriteBytes: min(maxSegmentBytes, disk/segmentsPerDisk) / 2, Exists: logs.Has, Logger: s.logger,
+		Path: filepath.Join(folder.Path(), journalFile), MinRewriteBytes: min(maxJournalGrowth, disk/journalGrowthsPerDisk), Exists: logs.Has, Logger: s.logger,
 	})
 	if err == nil && s.openEngine != nil {
 		st.engine, err = openSharedEngine(filepath.Join(folder.Path(), engineDir), s.openEngine, s.fail)
@@ -172,20 +174,23 @@ func (s *storage) maintain(ctx context.Context, work *sync.WaitGroup) {
 		}
 		return nil
 	}
-	jobs := map[string]func() error{
-		"upkeep": upkeep, "compact the log": s.compactLog, "delete dropped replicas": s.dropOrphans, "record outcomes": s.maintainJournal,
-	}
+	jobs := map[string]func() error{"upkeep": upkeep, "delete dropped replicas": s.dropOrphans, "record outcomes": s.maintainJournal}
 	if s.engine != nil {
-		jobs["sync the engine"] = s.shortenEngineLog
 		jobs["watch the free space"] = s.watchSpace
+	} else {
+		work.Go(func() { s.shrinkStates(ctx) })
 	}
+	awaitInterval := func() bool { return sleep.For(ctx, maintenanceInterval) }
 	for name, job := range jobs {
-		work.Go(func() { s.repeat(ctx, name, job) })
+		work.Go(func() { s.repeat(name, awaitInterval, job) })
 	}
+	s.updateLogLimit(s.logs.Usage())
+	work.Go(func() { s.repeat("shorten the log", func() bool { return s.awaitLogRound(ctx) }, s.shortenLog) })
 }
 
-func (s *storage) repeat(ctx context.Context, name string, job func() error) {
-	for failing := false; sleep.For(ctx, maintenanceInterval); {
+// repeat runs job each time that await returns true.
+func (s *storage) repeat(name string, await func() bool, job func() error) {
+	for failing := false; await(); {
 		err := job()
 		if err != nil {
 			_ = s.folder.ProbeDisk() // on a full disk, that frees the reserve
@@ -242,16 +247,6 @@ func (s *storage) watchSpace() error {
 	const minFreeBytes = 1 << 20
 	if disk := s.diskUsage(); disk.Total > 0 && disk.Free < minFreeBytes {
 		_ = s.folder.ProbeDisk() // the Node reports its error
-	}
-	return nil
-}
-
-// checkRoom returns an error if a copy must stop, because few engines survive a full disk. The
-// margin covers what an engine buffers.
-func (s *storage) checkRoom(bytes uint64) error {
-	const maxMargin, marginsPerDisk = 1 << 30, 20
-	if disk := s.diskUsage(); disk.Total > 0 && disk.Free < bytes+min(maxMargin, disk.Total/marginsPerDisk) {
-		return fmt.Errorf("the disk has only %d bytes free, which is too little for a copy", disk.Free)
 	}
 	return nil
 }

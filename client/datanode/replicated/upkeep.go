@@ -25,8 +25,9 @@ type upkeep struct {
 	idleRounds int
 	// running is true during an idleTask, and fetching during fetchSnapshot.
 	running, fetching atomic.Bool
-	// settled is the last entry that all replicas were told to apply.
-	settled atomic.Uint64
+	// settled is the last entry that all replicas were told to apply, and announced the last
+	// retention.replicatedSeq that they were told.
+	settled, announced atomic.Uint64
 	// applyRounds counts from 1 while an engine applies a batch, and is 0 otherwise.
 	applyRounds  atomic.Int64
 	reportedHang bool
@@ -66,14 +67,16 @@ func (r *replica) idleTask() func() {
 		u.idleRounds = 0
 		return nil
 	}
+	replicated := r.retention.replicatedSeq.Load()
 	switch {
 	case u.idleRounds%expiryRounds == 0 && r.current.Load().ids.Bytes() > maxIdleIDBytes:
 		// The entry advances the clock of the log, which otherwise only writes do.
 		return func() { _ = r.appendEmptyEntry(r.s.stopped) } // it is repeated
-	case u.settled.Load() != end.Seq || r.applied().Seq < end.Seq:
+	case u.settled.Load() != end.Seq || r.applied().Seq < end.Seq || u.announced.Load() != replicated:
 		return func() {
 			if r.settle(end) {
 				u.settled.Store(end.Seq)
+				u.announced.Store(replicated)
 			}
 		}
 	case r.needsVersionEntry():

@@ -210,7 +210,7 @@ func (r *replica) appendAsLeader(ctx context.Context, route *datanode.Route, sto
 		if current != r {
 			return 0, errClosed
 		}
-		err := r.s.storage.noteDataVersion(version)
+		err := cmp.Or(r.checkLogMayGrow(), r.s.storage.noteDataVersion(version))
 		if err == nil {
 			err = store(logWriter{r, epoch, version})
 		}

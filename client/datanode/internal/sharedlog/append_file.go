@@ -18,15 +18,16 @@ const (
 // sync takes twice as long if the file has grown.
 type appendFile struct {
 	*os.File
-	// The last write began at lastOffset. length includes the zeros.
-	lastOffset, length int64
+	// The last write began at lastOffset, and ended at end. length includes the zeros.
+	lastOffset, end, length int64
 }
 
 func (f *appendFile) WriteAt(p []byte, offset int64) (int, error) {
 	f.lastOffset = offset
 	n, err := f.File.WriteAt(p, offset)
-	if end := offset + int64(n); err == nil && end > f.length {
-		f.length = end
+	f.end = offset + int64(n)
+	if err == nil && f.end > f.length {
+		f.length = f.end
 		if n < smallWriteBytes {
 			err = f.extend()
 		}
@@ -46,6 +47,11 @@ func (f *appendFile) extend() error {
 		f.length += int64(n)
 	}
 	return nil
+}
+
+// trim removes the zeros of a file that gets no more writes.
+func (f *appendFile) trim() {
+	_ = f.Truncate(f.end) // the zeros only take space
 }
 
 // Sync also fails if the file was deleted.

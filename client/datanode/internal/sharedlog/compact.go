@@ -1,16 +1,19 @@
 package sharedlog
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"slices"
 )
 
 // moveBytes is how much a compaction adds to one batch, which delays other writes.
 const moveBytes = 512 << 10
+
+// maxMovedSegments limits one call of Compact.
+const maxMovedSegments = 16
 
 // move is a chunk that is copied to the newest segment.
 type move struct {
@@ -25,22 +28,48 @@ type Damage struct {
 }
 
 // Compact saves the manifest, and deletes the segments that are mostly unused, after it has moved
-// their records. It returns the logs with records that can't be read. Call it every few seconds,
-// from one goroutine.
+// their records. Under pressure, it also takes fuller ones. It returns the logs with records that
+// can't be read. Call it every few seconds, from one goroutine.
 func (s *Store) Compact() (damaged map[ID]Damage, err error) {
 	// The unused segments go first, because the disk may be too full for the moves.
-	if err := s.deleteUnused(); err != nil {
+	if err := cmp.Or(s.endFullSegment(), s.deleteUnused()); err != nil {
 		return nil, err
 	}
 	damaged = map[ID]Damage{}
-	for moves := s.planMoves(); len(moves) > 0 && err == nil; {
+	for _, moves := range s.planMoves() {
+		// One segment at a time takes twice its space.
+		if err := cmp.Or(s.moveAll(moves, damaged), s.deleteUnused()); err != nil {
+			return damaged, err
+		}
+	}
+	return damaged, nil
+}
+
+// endFullSegment begins a segment if the newest one is full, so that it can be deleted although no
+// write follows.
+func (s *Store) endFullSegment() error {
+	s.mu.Lock()
+	newest := s.segments[s.newest]
+	full := newest != nil && newest.size >= s.cfg.SegmentBytes && (newest.live == 0 || s.isUnderPressure())
+	s.mu.Unlock()
+	if !full {
+		return nil
+	}
+	return s.store(nil, nil)
+}
+
+func (s *Store) moveAll(moves []move, damaged map[ID]Damage) error {
+	for len(moves) > 0 {
 		n := 0
 		for bytes := uint32(0); n < len(moves) && bytes < moveBytes; n++ {
 			bytes += moves[n].at.size
 		}
-		err, moves = s.move(moves[:n], damaged), moves[n:]
+		if err := s.move(moves[:n], damaged); err != nil {
+			return err
+		}
+		moves = moves[n:]
 	}
-	return damaged, err
+	return nil
 }
 
 // deletable returns the ended segments that no unclaimed log may need. s.mu is held.
@@ -79,39 +108,54 @@ func (s *Store) deleteSegment(f *segmentFile) {
 	s.filesMu.Lock()
 	s.mu.Lock()
 	delete(s.segments, f.id)
+	s.files -= f.length
+	s.wakeWrites()
 	s.mu.Unlock()
 	s.filesMu.Unlock()
 	_ = f.Close() // its data is not needed
 }
 
-// planMoves returns the chunks in segments that are less than half in use, or tiny.
-func (s *Store) planMoves() (moves []move) {
+// planMoves returns the chunks of each segment that is worth compacting.
+func (s *Store) planMoves() [][]move {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	sparse := map[uint32]bool{}
-	for _, f := range s.deletable() {
-		if f.live > 0 && f.live < max(f.size/2, s.cfg.SegmentBytes/64) {
-			sparse[f.id] = true
-		}
-	}
+	sparse := s.sparseSegments()
 	if len(sparse) == 0 {
 		return nil
 	}
+	moves := make([][]move, len(sparse))
 	for _, l := range s.logs {
 		for _, c := range l.chunks {
-			if sparse[c.at.segment] {
-				moves = append(moves, move{l, c})
+			if i := slices.Index(sparse, c.at.segment); i >= 0 {
+				moves[i] = append(moves[i], move{l, c})
 			}
 		}
 	}
 	return moves
 }
 
+// sparseSegments returns the segments that are less than half in use, or tiny, the emptiest first.
+// Under pressure, an eighth of unused bytes is enough. s.mu is held.
+func (s *Store) sparseSegments() (ids []uint32) {
+	eighths := int64(4)
+	if s.isUnderPressure() {
+		eighths = 7
+	}
+	sparse := slices.DeleteFunc(s.deletable(), func(f *segmentFile) bool {
+		return f.live == 0 || f.live >= max(f.size*eighths/8, s.cfg.SegmentBytes/64)
+	})
+	slices.SortFunc(sparse, func(a, b *segmentFile) int { return cmp.Compare(a.live*b.size, b.live*a.size) })
+	for _, f := range sparse[:min(len(sparse), maxMovedSegments)] {
+		ids = append(ids, f.id)
+	}
+	return ids
+}
+
 // move copies records unchanged. It adds the logs of unreadable ones to damaged.
 func (s *Store) move(moves []move, damaged map[ID]Damage) error {
 	var records []record
 	var intact []move
-	for _, m := range moves {
+	for _, m := range s.stillNeeded(moves) {
 		file := s.file(m.at)
 		data, err := file.read(m.at)
 		if err == nil {
@@ -127,34 +171,26 @@ func (s *Store) move(moves []move, damaged map[ID]Damage) error {
 		return nil
 	}
 	return s.store(records, func(i int) {
-		l, old := intact[i].log, intact[i].chunk
-		if at := l.find(old.last.Seq); at < len(l.chunks) && l.chunks[at] == old {
-			l.count(old.at, -1)
+		if at := intact[i].index(); at >= 0 {
+			l := intact[i].log
+			l.count(intact[i].at, -1)
 			l.count(records[i].at, 1)
 			l.chunks[at].at = records[i].at
 		}
 	})
 }
 
-// OldEntries returns, for each log, its last entry in the segments that are older than the newest
-// keepBytes. Releasing up to there frees whole segments.
-func (s *Store) OldEntries(keepBytes int64) map[ID]uint64 {
+// index returns the index of the chunk in its log, or -1 if it has changed. s.mu is held.
+func (m move) index() int {
+	if i := m.log.find(m.last.Seq); i < len(m.log.chunks) && m.log.chunks[i] == m.chunk {
+		return i
+	}
+	return -1
+}
+
+// stillNeeded leaves out the chunks that were released after the plan. Their segments may be gone.
+func (s *Store) stillNeeded(moves []move) []move {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	firstKept := s.newest + 1
-	for _, id := range slices.Backward(slices.Sorted(maps.Keys(s.segments))) {
-		if keepBytes > 0 {
-			firstKept, keepBytes = id, keepBytes-s.segments[id].live
-		}
-	}
-	old := map[ID]uint64{}
-	for id, l := range s.logs {
-		for _, c := range slices.Backward(l.chunks) {
-			if c.at.segment < firstKept {
-				old[id] = c.last.Seq
-				break
-			}
-		}
-	}
-	return old
+	return slices.DeleteFunc(slices.Clone(moves), func(m move) bool { return m.index() < 0 })
 }

@@ -9,8 +9,9 @@ import (
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
-// maxCachedBytes limits the decoded entries that a log keeps before its last record.
-const maxCachedBytes = 4 << 20
+// maxCachedBytes limits the decoded entries that a log keeps before its last record, and
+// maxStoreCachedBytes all those of a Store.
+const maxCachedBytes, maxStoreCachedBytes = 4 << 20, 48 << 20
 
 // ErrNotInLog means that an entry was released, or is beyond the end of the log.
 var ErrNotInLog = errors.New("the entry is not in the log")
@@ -29,9 +30,11 @@ type Log struct {
 	bytes  int64
 	serial uint64
 	// cached has the last entries of the log.
-	cached                    []*datanodepb.Entry
-	cachedBytes               int
-	endLost, claimed, removed bool
+	cached      []*datanodepb.Entry
+	cachedBytes int
+
+	// unopened is true from Open until the log is first claimed.
+	endLost, claimed, unopened, removed bool
 }
 
 // chunk locates the entries of a log that are in one record, up to last.
@@ -63,6 +66,19 @@ func (l *Log) Bytes() int64 {
 	return l.bytes
 }
 
+// BytesThrough returns what a Release of the entries up to seq would free.
+func (l *Log) BytesThrough(seq uint64) (bytes int64) {
+	l.s.mu.Lock()
+	defer l.s.mu.Unlock()
+	if seq >= l.End().Seq {
+		return l.bytes
+	}
+	for _, c := range l.chunks[:l.find(seq+1)] {
+		bytes += int64(c.at.size)
+	}
+	return bytes
+}
+
 // EndLost reports whether damage may have removed entries after End. That lasts until a write.
 func (l *Log) EndLost() bool {
 	l.s.mu.Lock()
@@ -76,6 +92,7 @@ func (l *Log) SetClaimed(claimed bool) {
 	l.s.mu.Lock()
 	defer l.s.mu.Unlock()
 	l.claimed = claimed
+	l.unopened = l.unopened && !claimed
 }
 
 // Has reports whether p is an entry or the start of the log.
@@ -132,35 +149,62 @@ func (l *Log) add(r *record) {
 		l.chunks = append(l.chunks, chunk{r.end(), r.at})
 		l.count(r.at, 1)
 	}
-	if l.cachedBytes > maxCachedBytes {
-		l.cached, l.cachedBytes = nil, 0
-	}
-	for _, e := range r.entries {
-		l.cached, l.cachedBytes = append(l.cached, e), l.cachedBytes+EntrySize(e)
-	}
+	l.cache(r)
 	l.serial, l.endLost = r.serial, false
 	l.end.Store(new(r.end()))
+}
+
+// cache keeps the entries of the last record in memory, if there is room.
+func (l *Log) cache(r *record) {
+	if l.cachedBytes > maxCachedBytes {
+		l.dropCache()
+	}
+	for _, e := range r.entries {
+		l.cached = append(l.cached, e)
+		l.countCached(EntrySize(e))
+	}
+	if l.s.cachedBytes > maxStoreCachedBytes {
+		l.dropCache()
+	}
+}
+
+func (l *Log) countCached(bytes int) {
+	l.cachedBytes += bytes
+	l.s.cachedBytes += bytes
+}
+
+func (l *Log) dropCache() {
+	l.cached = nil
+	l.countCached(-l.cachedBytes)
 }
 
 // count adds a record to the bytes in use if sign is 1, and subtracts it if sign is -1.
 func (l *Log) count(at location, sign int64) {
 	l.bytes += sign * int64(at.size)
 	l.s.segments[at.segment].live += sign * int64(at.size)
+	l.s.live += sign * int64(at.size)
+	l.s.records += sign
 }
 
 // keepChunks discards the chunks outside [from, to).
 func (l *Log) keepChunks(from, to int) {
-	for i, c := range l.chunks {
-		if i < from || i >= to {
-			l.count(c.at, -1)
-		}
+	for _, c := range l.chunks[:from] {
+		l.count(c.at, -1)
 	}
-	l.chunks = append([]chunk(nil), l.chunks[from:to]...)
+	for _, c := range l.chunks[to:] {
+		l.count(c.at, -1)
+	}
+	discarded := len(l.chunks) - (to - from)
+	l.chunks = l.chunks[from:to]
+	if discarded >= len(l.chunks) { // otherwise the copy would cost more than it frees
+		l.chunks = append([]chunk(nil), l.chunks...)
+	}
 }
 
 func (l *Log) clear(start datanode.Position) {
 	l.keepChunks(0, 0)
-	l.start, l.cached, l.cachedBytes = start, nil, 0
+	l.start = start
+	l.dropCache()
 }
 
 func (l *Log) truncate(end datanode.Position) {
@@ -170,7 +214,8 @@ func (l *Log) truncate(end datanode.Position) {
 	}
 	last := l.find(end.Seq)
 	l.keepChunks(0, last+1)
-	l.chunks[last].last, l.cached, l.cachedBytes = end, nil, 0
+	l.chunks[last].last = end
+	l.dropCache()
 }
 
 // Release gives up the entries up to seq. Some may return after a restart.
@@ -188,7 +233,7 @@ func (l *Log) Evict(seq uint64) {
 	l.s.mu.Lock()
 	defer l.s.mu.Unlock()
 	for len(l.cached) > 0 && l.End().Seq-uint64(len(l.cached)) < seq {
-		l.cachedBytes -= EntrySize(l.cached[0])
+		l.countCached(-EntrySize(l.cached[0]))
 		l.cached[0], l.cached = nil, l.cached[1:]
 	}
 }

@@ -43,6 +43,18 @@ func (l *Log) Read(after, last uint64, maxBytes int) (previous datanode.Position
 	return plan.previous, entries, checkEntries(after, entries)
 }
 
+// ReadBytes returns how much a Read with these arguments would read from the disk or the cache.
+func (l *Log) ReadBytes(after, last uint64, maxBytes int) (bytes int) {
+	plan, _ := l.planRead(after, last, maxBytes) // Read returns the error
+	for _, e := range plan.cached {
+		bytes += EntrySize(e)
+	}
+	for _, c := range plan.chunks {
+		bytes += int(c.at.size)
+	}
+	return bytes
+}
+
 func limit(entries []*datanodepb.Entry, maxBytes int) []*datanodepb.Entry {
 	for i, e := range entries {
 		if maxBytes -= EntrySize(e); maxBytes <= 0 {

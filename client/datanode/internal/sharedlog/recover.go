@@ -51,6 +51,8 @@ type recovery struct {
 // starts later, or has lost its end.
 func Open(cfg Config) (*Store, error) {
 	s := &Store{cfg: cfg, logs: map[ID]*Log{}, segments: map[uint32]*segmentFile{}, changed: true}
+	s.pressure = make(chan struct{}, 1)
+	s.freed = make(chan struct{})
 	if err := (&recovery{s: s, logs: map[ID]*foundLog{}, reached: 1}).run(); err != nil {
 		return nil, errors.Join(fmt.Errorf("open the log in %s: %w", cfg.Dir, err), s.closeFiles())
 	}
@@ -113,6 +115,7 @@ func (r *recovery) readSegment(info types.SegmentInfo) error {
 			r.noteUnknownLoss()
 		}
 	})
+	r.s.files += f.length
 	if err == nil && r.reached > r.manifest.GetNextIndex() {
 		err = f.Sync() // a killed process may have left its last batch in the page cache
 	}
@@ -155,6 +158,7 @@ func (l *Log) rebuild(found *foundLog) {
 	slices.SortStableFunc(found.records, func(a, b foundRecord) int { return cmp.Compare(a.serial, b.serial) })
 	l.start, l.serial, l.endLost = found.records[len(found.records)-1].last, found.serial, found.endLost
 	l.end.Store(new(l.start))
+	l.unopened = true
 	for _, r := range slices.Backward(found.records) {
 		if r.last.Epoch == l.start.Epoch && r.previous.Seq < l.start.Seq && l.start.Seq <= r.last.Seq {
 			l.chunks, l.start = append(l.chunks, chunk{l.start, r.at}), r.previous

@@ -27,8 +27,9 @@ type segmentFile struct {
 	*os.File
 	id   uint32
 	path string
-	// size is the bytes of all records, and live of those in use. Store.mu guards them.
-	size, live int64
+	// size is the bytes of all records, and live of those in use. length also counts their frames.
+	// Store.mu guards them.
+	size, live, length int64
 }
 
 func (f *segmentFile) read(at location) ([]byte, error) {
@@ -85,6 +86,7 @@ func (f *segmentFile) open(info types.SegmentInfo, visit func(index uint64, at l
 		return err
 	}
 	data, readErr := os.ReadFile(f.path)
+	f.length = int64(len(data))
 	filer := segment.NewFiler("", oneFile{file: loadedFile{f.File, bytes.NewReader(data)}})
 	frames, err := filer.RecoverTail(info)
 	if err != nil {
@@ -110,6 +112,7 @@ func (f *segmentFile) locate(frames types.SegmentWriter, e types.LogEntry) (loca
 // segmentWriter appends to the newest segment.
 type segmentWriter struct {
 	file   *segmentFile
+	tail   *appendFile
 	frames types.SegmentWriter
 }
 
@@ -119,11 +122,12 @@ func createSegment(dir string, id uint32, baseIndex uint64) (segmentWriter, erro
 	if err != nil {
 		return segmentWriter{}, err
 	}
-	frames, err := segment.NewFiler("", oneFile{file: &appendFile{File: file}}).Create(info)
+	tail := &appendFile{File: file}
+	frames, err := segment.NewFiler("", oneFile{file: tail}).Create(info)
 	if err := cmp.Or(err, datanode.SyncDir(dir)); err != nil {
 		return segmentWriter{}, errors.Join(err, file.Close())
 	}
-	return segmentWriter{&segmentFile{File: file, id: id, path: file.Name()}, frames}, nil
+	return segmentWriter{&segmentFile{File: file, id: id, path: file.Name()}, tail, frames}, nil
 }
 
 func (w *segmentWriter) usable() bool { return w.frames != nil }

@@ -57,6 +57,9 @@ type Store struct {
 	writing, closed   bool
 	// changed is true if the manifest is outdated.
 	changed bool
+	// cachedBytes is the sum over all logs.
+	cachedBytes int
+	space
 }
 
 // Create durably replaces the log id by an empty one that goes on after start.
@@ -107,16 +110,6 @@ func (s *Store) Unclaimed() (ids []ID) {
 		}
 	}
 	return ids
-}
-
-// Size returns the bytes of the records that are in use, and of all records.
-func (s *Store) Size() (live, total int64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, f := range s.segments {
-		live, total = live+f.live, total+f.size
-	}
-	return live, total
 }
 
 // Close closes the files. No write may be running.

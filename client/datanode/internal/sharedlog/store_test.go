@@ -158,8 +158,8 @@ func TestAgainstAModel(t *testing.T) {
 	}
 	f.compact()
 	f.compact()
-	if live, total := f.Size(); total > 3*live+2*f.cfg.SegmentBytes {
-		t.Errorf("%d of %d bytes are in use", live, total)
+	if u := f.Usage(); u.Total > 3*u.Live+2*f.cfg.SegmentBytes {
+		t.Errorf("%d of %d bytes are in use", u.Live, u.Total)
 	}
 }
 

@@ -41,7 +41,15 @@ func (l *Log) write(records []record) error {
 			return err
 		}
 	}
+	if records[0].count > 0 {
+		release, err := l.s.reserve(records)
+		if err != nil {
+			return err
+		}
+		defer release()
+	}
 	return l.s.store(records, func(i int) {
+		l.s.appended += int64(records[i].at.size)
 		if !l.removed {
 			l.add(&records[i])
 		}
@@ -82,6 +90,8 @@ func (s *Store) storeBatch() {
 	if err == nil {
 		s.nextIndex += uint64(len(records))
 		s.writer.file.size += int64(bytes)
+		s.files += s.writer.tail.end - s.writer.file.length
+		s.writer.file.length = s.writer.tail.end
 		s.changed = true
 	}
 	for _, w := range batch {
@@ -133,6 +143,9 @@ func (s *Store) startSegment() error {
 	writer, err := createSegment(s.cfg.Dir, s.newest+1, s.nextIndex)
 	if err != nil {
 		return err
+	}
+	if s.writer.usable() {
+		s.writer.tail.trim()
 	}
 	s.mu.Lock()
 	previous := s.writer.file

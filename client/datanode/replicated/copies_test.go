@@ -1,0 +1,211 @@
+package replicated
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/internal/copyqueue"
+	"github.com/metasrv/metasrv/client/frontend"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+func (c *diskCluster) service(n *node) *service {
+	s, _ := c.services.Load(n)
+	return s.(*service)
+}
+
+// fallBehind stops n, and has the other nodes give up the log that it then misses of tables.
+func (c *diskCluster) fallBehind(n *node, tables ...string) {
+	n.stop()
+	for _, table := range tables {
+		c.writeBytes(table, 2<<20)
+	}
+	time.Sleep(3 * time.Second)
+	for _, other := range c.nodes {
+		if other != n {
+			storage := c.service(other).storage
+			storage.startSaves(storage.intact(), (*replica).giveUpLog)
+		}
+	}
+	time.Sleep(time.Second)
+}
+
+func (c *cluster) limitCopies(perNode uint32, bytesPerSecond uint64) {
+	limits := &metasrvpb.SchedulerLimits{CopiesPerNode: &perNode, CopyBytesPerSecond: &bytesPerSecond}
+	request := &metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Limits{Limits: limits}}
+	_, err := c.Metasrv().Scheduler().ConfigureScheduler(c.t.Context(), request)
+	c.must(err)
+	time.Sleep(5 * time.Second)
+}
+
+func (c *cluster) requireInSync(table string, replicas uint32) {
+	route, err := c.frontend.Routes().Fresh(c.t.Context(), frontend.TableName(table))
+	c.must(err)
+	change := &metasrvpb.TableChange{Change: &metasrvpb.TableChange_MinInSyncReplicas{MinInSyncReplicas: replicas}}
+	_, err = c.frontend.Routes().ChangeTable(c.t.Context(), route, change)
+	c.must(err)
+}
+
+// incoming returns the replicas of n that receive a snapshot.
+func (c *diskCluster) incoming(n *node) (replicas []metasrv.ReplicaID) {
+	_, running := c.service(n).copies.Copies()
+	for _, copied := range running {
+		if copied.Kind == copyqueue.Incoming {
+			replicas = append(replicas, copied.Replica)
+		}
+	}
+	return replicas
+}
+
+// The last regions wait for longer than metasrv lets a replica stall, and a fourth node is free.
+func TestSnapshotsKeepTheLimitsOfTheOperator(t *testing.T) {
+	suite.Simulation(t)
+	const regions, perNode, stateBytes, rate = 8, 3, 1 << 20, 3 << 9
+	simulateDisks(t, regions, func(t *testing.T, c *diskCluster) {
+		c.growStates("t", stateBytes)
+		c.limitCopies(perNode, rate)
+		n := c.nodes[2]
+		c.fallBehind(n, "t")
+		c.start(n)
+		c.start(c.newNode())
+		began := time.Now()
+		most := 0
+		for c.metric(n, "snapshots_installed_total") < regions && time.Since(began) < time.Hour {
+			time.Sleep(10 * time.Second)
+			most = max(most, len(c.incoming(n)))
+		}
+		took := time.Since(began).Seconds()
+		sent := c.sum("snapshot_sent_bytes_total")
+		if speed := float64(sent) / took; most != perNode || speed > rate*1.05 || speed < rate*0.8 || sent > stateBytes*12/10 || c.migrations() > 0 {
+			t.Errorf("%d bytes in %.0f s, %d snapshots at once, and %d migrations", sent, took, most, c.migrations())
+		}
+	})
+}
+
+func TestRegionThatRefusesWritesIsCopiedFirst(t *testing.T) {
+	simulateDisks(t, 6, func(t *testing.T, c *diskCluster) {
+		c.must(c.CreateTable(t.Context(), frontend.KeyValueTable("urgent", 1, 3)))
+		c.growStates("t", 512<<10)
+		c.growStates("urgent", 64<<10)
+		c.limitCopies(1, 8<<10)
+		n := c.nodes[2]
+		c.fallBehind(n, "t", "urgent")
+		c.start(n)
+		time.Sleep(3 * time.Second)
+		c.requireInSync("urgent", 3)
+		var order []metasrv.ReplicaID
+		sample(func() { order = slices.Compact(append(order, c.incoming(n)...)) }, c.awaitInSync)
+		if i := slices.Index(order, c.service(n).node.State(c.firstRegion("urgent")).ID); i < 0 || i > 1 {
+			t.Errorf("the urgent replica has place %d in %v", i, order)
+		}
+	})
+}
+
+func TestSnapshotWithoutRoomIsNotSent(t *testing.T) {
+	const diskBytes, stateBytes = 100 << 20, 1 << 20
+	simulateDisks(t, 1, func(t *testing.T, c *diskCluster) {
+		c.growStates("t", stateBytes)
+		n := c.nodes[2]
+		c.fallBehind(n, "t")
+		free := uint64(diskBytes/20 + stateBytes/2)
+		c.disks.Store(n, func() datanode.DiskUsage {
+			return datanode.DiskUsage{Total: diskBytes, Free: free, Used: diskBytes - free}
+		})
+		c.start(n)
+		c.awaitNotice("region 1024/0 on node 3 needs a snapshot", "too little room", "metactl region migrate 1024/0 --from 3")
+		time.Sleep(15 * time.Minute)
+		if sent := c.sum("snapshot_sent_bytes_total"); sent > 0 || c.metric(n, "replicas") != 1 || strings.Contains(c.notices(), "remove-replica") {
+			t.Errorf("%d bytes were sent, and the node has %d replicas: %s", sent, c.metric(n, "replicas"), c.notices())
+		}
+		c.disks.Delete(n)
+		c.awaitInSync()
+		time.Sleep(5 * time.Second)
+		if notices := c.notices(); strings.Contains(notices, "snapshot") {
+			t.Error(notices)
+		}
+	})
+}
+
+// fitOneCopy gives n a disk on which its only replica fits, but not twice.
+func (c *diskCluster) fitOneCopy(n *node) {
+	const diskBytes = 16 << 20
+	state := c.service(n).storage.intact()[0].info.Dir
+	c.disks.Store(n, func() datanode.DiskUsage {
+		used := uint64(1 << 20)
+		if datanode.CheckFileExists(state) == nil {
+			used += 9 << 20
+		}
+		return datanode.DiskUsage{Total: diskBytes, Used: used, Free: diskBytes - used}
+	})
+}
+
+func TestStaleReplicaMakesRoomOnlyBesideTwoCompleteOnes(t *testing.T) {
+	suite.Simulation(t)
+	simulateDisks(t, 1, func(t *testing.T, c *diskCluster) {
+		c.growStates("t", 6<<20)
+		n, other := c.nodes[2], c.nodes[1]
+		c.fitOneCopy(n)
+		stale := c.service(n).storage.intact()[0].info.Dir
+		c.fallBehind(n, "t")
+		other.stop()
+		c.start(n)
+		c.awaitNotice("too little room", "metactl region remove-replica 1024/0 --node 3")
+		time.Sleep(5 * time.Minute)
+		c.must(datanode.CheckFileExists(stale))
+		c.start(other)
+		time.Sleep(time.Minute)
+		c.awaitRepaired()
+		if datanode.CheckFileExists(stale) == nil || c.metric(n, "snapshots_installed_total") != 1 {
+			t.Errorf("the stale replica is kept, or the node has got %d snapshots", c.metric(n, "snapshots_installed_total"))
+		}
+	})
+}
+
+func TestRetriesOfSnapshotsPauseForTheWholeNode(t *testing.T) {
+	const regions, loadTime, watched = 16, 10 * time.Second, 10 * time.Minute
+	simulateDisksOn(t, true, regions, func(t *testing.T, c *diskCluster) {
+		n := c.nodes[2]
+		c.fallBehind(n, "t")
+		var attempts atomic.Int64
+		n.faults.set("Load", func() error {
+			attempts.Add(1)
+			time.Sleep(loadTime)
+			return errors.New("this release can't load")
+		})
+		c.start(n)
+		c.awaitNotice("on node 3 needs a snapshot", "this release can't load")
+		time.Sleep(2 * time.Minute) // each has had its first attempt
+		before := attempts.Load()
+		time.Sleep(watched)
+		if busy := time.Duration(attempts.Load()-before) * loadTime; busy == 0 || busy > 2*watched/4 {
+			t.Errorf("the retries have taken %s of %s", busy, watched)
+		}
+		n.faults.set("Load", nil)
+		c.awaitInSync()
+	})
+}
+
+func TestStatusNamesAFollowerThatTheLogOverruns(t *testing.T) {
+	suite.Simulation(t)
+	simulateDisks(t, 1, func(t *testing.T, c *diskCluster) {
+		c.growStates("t", 128<<10)
+		c.limitCopies(2, 8<<10)
+		n := c.nodes[2]
+		c.fallBehind(n, "t")
+		c.start(n)
+		for began := time.Now(); !strings.Contains(c.notices(), "MaxLogBytes"); time.Sleep(5 * time.Second) {
+			if time.Since(began) > 5*time.Minute {
+				t.Fatalf("no notice after %d snapshots", c.metric(n, "snapshots_installed_total"))
+			}
+			c.writeBytes("t", testLogLimit/2)
+		}
+		c.awaitInSync()
+	})
+}

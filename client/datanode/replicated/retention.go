@@ -1,0 +1,244 @@
+package replicated
+
+import (
+	"fmt"
+	"maps"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/metasrv/metasrv/client/datanode"
+)
+
+// saveRetryPause follows a failed checkpoint.
+const saveRetryPause = 5 * time.Second
+
+// retention says who needs the log of a replica. Each needs the entries after a sequence number.
+type retention struct {
+	// mu also keeps the state from being replaced during a release.
+	mu sync.Mutex
+	// ownSeq lags behind the checkpoint while there is room, for a fallback or a rollback folder.
+	// markedSeq is the next ownSeq of an Engine.
+	ownSeq, markedSeq uint64
+	// followerSeqs has the followers of the leadership in epoch, by their replica ids.
+	epoch        uint64
+	followerSeqs map[uint64]uint64
+	// readerSeqs has the targets of a split or merge, and the replica itself during a rollback.
+	readerSeqs map[*replica]uint64
+	// replicatedSeq is the lowest of the region leader's followerSeqs.
+	replicatedSeq atomic.Uint64
+	// catchUps counts the copies to followers that are running.
+	catchUps atomic.Int32
+
+	// saving is true during a checkpoint for the log's budget. failedSave is nil after a success.
+	saving     atomic.Bool
+	failedSave atomic.Pointer[failedSave]
+}
+
+type failedSave struct {
+	err     error
+	retryAt time.Time
+}
+
+// keepForFollower keeps the log after seq for a follower of the leadership that route belongs to.
+func (r *replica) keepForFollower(route *datanode.Route, seq uint64) {
+	k := &r.retention
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.enterEpoch(route.GetLeaderEpoch()) {
+		k.followerSeqs[route.GetReplicaId()] = seq
+	}
+}
+
+// keptForFollower returns the entry up to which a follower is believed to have the log.
+func (r *replica) keptForFollower(route *datanode.Route) uint64 {
+	k := &r.retention
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if seq, ok := k.followerSeqs[route.GetReplicaId()]; ok && k.epoch == route.GetLeaderEpoch() {
+		return seq
+	}
+	return max(k.replicatedSeq.Load(), r.log.Start().Seq)
+}
+
+// enterEpoch forgets the followers of earlier epochs, and reports whether epoch is the latest.
+func (k *retention) enterEpoch(epoch uint64) bool {
+	if epoch > k.epoch {
+		k.epoch = epoch
+		k.followerSeqs = map[uint64]uint64{}
+	}
+	return epoch == k.epoch && epoch > 0
+}
+
+// keepForReader keeps the log after seq until forgetReader, or until reader is closed.
+func (r *replica) keepForReader(reader *replica, seq uint64) {
+	k := &r.retention
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.readerSeqs == nil {
+		k.readerSeqs = map[*replica]uint64{}
+	}
+	k.readerSeqs[reader] = seq
+}
+
+func (r *replica) forgetReader(reader *replica) {
+	r.retention.mu.Lock()
+	defer r.retention.mu.Unlock()
+	delete(r.retention.readerSeqs, reader)
+}
+
+// keepForSelf lets the entries up to seq go, once they are saved and nobody else needs them.
+func (r *replica) keepForSelf(seq uint64) {
+	r.retention.mu.Lock()
+	defer r.retention.mu.Unlock()
+	r.retention.ownSeq = seq
+}
+
+// advanceMark lets the entries up to the previous mark go, and returns that mark.
+func (r *replica) advanceMark() uint64 {
+	k := &r.retention
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.ownSeq = max(k.ownSeq, k.markedSeq)
+	k.markedSeq = r.applied().Seq
+	return min(k.ownSeq, k.markedSeq)
+}
+
+// updateReplicatedSeq sets replicatedSeq on a region leader. A follower that it has not heard from
+// needs what the previous leader has kept. One that is beyond the log needs nothing. k.mu is held.
+func (r *replica) updateReplicatedSeq(state datanode.ReplicaState, start uint64) {
+	k := &r.retention
+	if !state.Leads() || !k.enterEpoch(state.Epoch) {
+		return
+	}
+	lowest := r.committed.Load()
+	current := make(map[uint64]uint64, len(k.followerSeqs))
+	for _, c := range state.Config.GetReplicas() {
+		id := c.GetReplicaId()
+		if id == uint64(r.info.ID) {
+			continue
+		}
+		seq, known := k.followerSeqs[id]
+		if !known {
+			seq = max(k.replicatedSeq.Load(), start)
+		}
+		current[id] = seq
+		if seq >= start {
+			lowest = min(lowest, seq)
+		}
+	}
+	k.followerSeqs = current
+	k.replicatedSeq.Store(lowest)
+}
+
+// othersSeq returns the entry after which others need the log. k.mu is held.
+func (r *replica) othersSeq() uint64 {
+	k := &r.retention
+	start := r.log.Start().Seq
+	r.updateReplicatedSeq(r.s.node.State(r.info.Region), start)
+	maps.DeleteFunc(k.readerSeqs, func(reader *replica, seq uint64) bool { return seq < start || reader.ctx.Err() != nil })
+	lowest := k.replicatedSeq.Load()
+	for _, seq := range k.readerSeqs {
+		lowest = min(lowest, seq)
+	}
+	return lowest
+}
+
+// releaseLog releases the entries that are saved, and that nobody needs.
+func (r *replica) releaseLog() {
+	k := &r.retention
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	r.releaseThrough(min(k.ownSeq, r.othersSeq()))
+}
+
+// releaseThrough releases the saved entries up to seq. k.mu is held.
+func (r *replica) releaseThrough(seq uint64) {
+	if r.ctx.Err() == nil && r.LogEnd().Seq > 0 { // a target keeps its header
+		r.log.Release(min(seq, r.checkpointSeq.Load()))
+	}
+}
+
+// releaseSaved is releaseLog without the lag behind the checkpoint.
+func (r *replica) releaseSaved() {
+	if !r.mayNeedPreviousBuild() {
+		r.keepForSelf(r.checkpointSeq.Load())
+	}
+	r.releaseLog()
+}
+
+// mayNeedPreviousBuild is true until the program has shown that it can apply the log.
+func (r *replica) mayNeedPreviousBuild() bool {
+	return r.blocked.Load() != nil || r.applied().Seq < r.replayThrough
+}
+
+// savableSeq returns the last entry that a checkpoint would free, if no others needed it. k.mu is
+// held.
+func (r *replica) savableSeq() uint64 {
+	failed := r.retention.failedSave.Load()
+	switch {
+	case r.LogEnd().Seq == 0:
+		return 0
+	case r.mayNeedPreviousBuild(), failed != nil && time.Now().Before(failed.retryAt):
+		return min(r.retention.ownSeq, r.checkpointSeq.Load())
+	}
+	return r.applied().Seq
+}
+
+// savableLogBytes returns what a checkpoint would free.
+func (r *replica) savableLogBytes() int64 {
+	r.retention.mu.Lock()
+	defer r.retention.mu.Unlock()
+	return r.log.BytesThrough(min(r.savableSeq(), r.othersSeq()))
+}
+
+// keptLogBytes returns what a checkpoint would free in addition after giveUpLog.
+func (r *replica) keptLogBytes() int64 {
+	r.retention.mu.Lock()
+	defer r.retention.mu.Unlock()
+	seq := r.savableSeq()
+	return r.log.BytesThrough(seq) - r.log.BytesThrough(min(seq, r.othersSeq()))
+}
+
+func (r *replica) isBeingCopied() bool {
+	r.retention.mu.Lock()
+	defer r.retention.mu.Unlock()
+	return len(r.retention.readerSeqs) > 0 || r.retention.catchUps.Load() > 0
+}
+
+// giveUpLog releases the saved entries whoever needs them. Lagging followers then need a snapshot,
+// and the targets of a split begin again.
+func (r *replica) giveUpLog() {
+	r.releaseSaved()
+	r.retention.mu.Lock()
+	defer r.retention.mu.Unlock()
+	r.releaseThrough(r.retention.ownSeq)
+}
+
+// needsAnotherSave reports whether the log can't grow, and its failed checkpoint is due again.
+func (r *replica) needsAnotherSave() bool {
+	failed := r.retention.failedSave.Load()
+	return failed != nil && time.Now().After(failed.retryAt) && r.blocked.Load() == nil && !r.s.storage.mayGrow(r.log)
+}
+
+// noteSave records the result of a checkpoint.
+func (r *replica) noteSave(err error) {
+	if err == nil || r.ctx.Err() != nil {
+		r.retention.failedSave.Store(nil)
+	} else if r.retention.failedSave.Swap(&failedSave{err, time.Now().Add(saveRetryPause)}) == nil {
+		r.logger.Error("the state was not saved, so the log can't be shortened", "error", err)
+	}
+}
+
+// checkLogMayGrow returns an error if the replica can't shorten its log, and has used its share.
+func (r *replica) checkLogMayGrow() error {
+	blocked := r.checkNotBlocked()
+	failed := r.retention.failedSave.Load()
+	switch {
+	case blocked == nil && failed == nil, r.s.storage.mayGrow(r.log):
+		return nil
+	case blocked != nil:
+		return blocked
+	}
+	return fmt.Errorf("%w: region %s can't save its state, and has used its share of the log: %w", datanode.ErrStorageFailed, r.info.Region, failed.err)
+}
