@@ -170,6 +170,7 @@ func (s *Session) newResponse(b nodes.HeartbeatSummary) *metasrvpb.HeartbeatResp
 		Incarnation:         s.record.Incarnation,
 		HeartbeatIntervalMs: uint64(s.interval.Milliseconds()),
 		CopyBytesPerSecond:  s.cfg.Tracker.CopyLimit(s.NodeID()),
+		CopiesPerNode:       s.cfg.Tracker.copyLimits.CopiesPerNode.Load(),
 		HandingOver:         b.Stopping && s.cfg.Tracker.stops.mustWait(s.NodeID()),
 		ProtocolError:       s.mistake,
 		DataVersion:         s.dataVersion(),

@@ -4,6 +4,7 @@ package copies
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -37,6 +38,8 @@ type Budget struct {
 	// from each node, and weight the weight of all copies.
 	byNode, bySource map[metasrv.NodeID]int
 	weight           int
+	// catchingUp has the nodes that receive snapshots outside any procedure.
+	catchingUp []metasrv.NodeID
 	// total is the number of copies.
 	total int
 	// bytesLeft is the balance of the bandwidth token bucket. It is negative if the bucket is
@@ -64,6 +67,18 @@ func (b *Budget) AddSmallCopy(source, target metasrv.NodeID, size uint64) {
 	} else {
 		b.add(source, target, size, 1)
 	}
+}
+
+// AddCatchUps gives each of nodes the bandwidth of one copy, for the snapshots of its lagging
+// followers. Their number counts only in the nodes' own queues, so that it delays no repair.
+func (b *Budget) AddCatchUps(nodes []metasrv.NodeID) { b.catchingUp = append(b.catchingUp, nodes...) }
+
+// CopiesPerNode returns the number of copies that a node may run at once.
+func (b *Budget) CopiesPerNode() uint32 {
+	if b.limits.Copies > 0 {
+		return min(b.limits.Copies, b.limits.CopiesPerNode)
+	}
+	return b.limits.CopiesPerNode
 }
 
 func (b *Budget) add(source, target metasrv.NodeID, size uint64, weight int) {
@@ -126,9 +141,9 @@ func (b *Budget) NodesAtCopyLimit(isUnreliable func(metasrv.NodeID) bool) (nodes
 	return nodes
 }
 
-// BandwidthBySource divides the bandwidth limit among the source nodes, in bytes per second.
-// newSourceRate applies to any other node that starts a copy before the next call. 0 means
-// unlimited.
+// BandwidthBySource divides the bandwidth limit among the source nodes and the nodes that catch up,
+// in bytes per second. newSourceRate applies to any other node that starts a copy before the next
+// call. 0 means unlimited.
 func (b *Budget) BandwidthBySource() (bySource map[metasrv.NodeID]uint64, newSourceRate uint64) {
 	limit := b.limits.CopyBytesPerSecond
 	if limit == 0 {
@@ -136,10 +151,15 @@ func (b *Budget) BandwidthBySource() (bySource map[metasrv.NodeID]uint64, newSou
 	}
 	share := func(weight, of int) uint64 { return max(1, uint64(float64(limit)*float64(weight)/float64(of))) }
 	bySource = make(map[metasrv.NodeID]uint64, len(b.bySource))
-	for node, n := range b.bySource {
-		bySource[node] = share(n, b.weight)
+	weights := maps.Clone(b.bySource)
+	for _, node := range b.catchingUp {
+		weights[node] += fullWeight
 	}
-	return bySource, share(fullWeight, b.weight+fullWeight)
+	total := b.weight + len(b.catchingUp)*fullWeight
+	for node, n := range weights {
+		bySource[node] = share(n, total)
+	}
+	return bySource, share(fullWeight, total+fullWeight)
 }
 
 // BandwidthLimiter is a token bucket that limits the average byte rate of replica copies, even if

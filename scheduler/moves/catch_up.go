@@ -19,6 +19,9 @@ const (
 	// defaultStallTimeout is the time without progress after which a replica counts as stuck. It
 	// applies only if automatic repairs are off.
 	defaultStallTimeout = 10 * time.Minute
+	// roomPatience lets a node free the space of deleted rows and of its log, before a replica whose
+	// snapshot doesn't fit is given up.
+	roomPatience = 20 * time.Second
 	// progressRetention is how long before a scan for repairs a replica must have been checked to
 	// keep its progress. A procedure checks its learner at least once in each maxBackoff.
 	progressRetention = 2 * maxBackoff
@@ -71,12 +74,19 @@ func (c catchUpTracker) prune(now time.Time) {
 func (d *Loop) stuckReason(obs *clusterSnapshot, region *storagepb.RegionRecord, r *storagepb.ReplicaRecord, isNew bool) string {
 	id, node := metasrv.ReplicaID(r.ReplicaId), metasrv.NodeID(r.NodeId)
 	leader := observed.Replica(region, region.LeaderReplicaId)
-	if r.InSync || !obs.Node(node).Live || leader == nil || obs.IsBlocked(r) || !obs.canCopyFrom(region, leader) {
+	queued := obs.CopiesTo(node).IsQueued(id)
+	if r.InSync || queued || !obs.Node(node).Live || leader == nil || obs.IsBlocked(r) || !obs.canCopyFrom(region, leader) {
 		delete(d.catchUps, id) // the replica is in sync, or can't copy rows now
 		return ""
 	}
 	if f := obs.Fault(region, r); isNew && f.Suspect && f.BlocksRequests() {
 		return f.String()
+	}
+	if lack := obs.lackOfRoom(r); isNew && lack.LacksRoom() {
+		why := describeLackOfRoom(lack)
+		d.RecordNodeFailure(node, why, obs.Now)
+		d.Tracker.NoteFailedCreation(node, obs.Now)
+		return why
 	}
 	// A node may create a damaged learner again, so wait for its refusal.
 	if damage := obs.Damage(r); isNew && damage != "" && d.Tracker.LastInstructionError(node, id) != "" {
@@ -117,6 +127,19 @@ func (d *Loop) stuckReason(obs *clusterSnapshot, region *storagepb.RegionRecord,
 		}
 	} // otherwise the node is healthy: only the replica's files were deleted
 	return why
+}
+
+// lackOfRoom returns the failure of a snapshot that has lacked room for roomPatience, or zero.
+func (s *clusterSnapshot) lackOfRoom(r *storagepb.ReplicaRecord) nodehealth.FailedCopy {
+	f, _ := s.CopiesTo(metasrv.NodeID(r.NodeId)).FailureOf(metasrv.ReplicaID(r.ReplicaId))
+	if !f.LacksRoom() || f.For < roomPatience {
+		return nodehealth.FailedCopy{}
+	}
+	return f
+}
+
+func describeLackOfRoom(f nodehealth.FailedCopy) string {
+	return fmt.Sprintf("replica %d on node %d can't get its snapshot: %s", f.Replica, f.Node, f.Error)
 }
 
 // canCopyFrom reports whether the region leader can fill other replicas. Otherwise their lack of

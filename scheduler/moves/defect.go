@@ -13,6 +13,10 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
+// minCopiesToRebuildInPlace is the number of complete replicas that a region must have, before an
+// intact stale one is removed to make room for a new one.
+const minCopiesToRebuildInPlace = 2
+
 // defect is a reason to rebuild one replica of a region.
 type defect struct {
 	// replica is nil if the region has too few replicas.
@@ -77,6 +81,15 @@ func (d *Loop) defectOf(obs *clusterSnapshot, region *storagepb.RegionRecord, r 
 			wait = max(wait, RepairPeriod)
 		}
 		return defect{replica: r, damaged: true, dueIn: wait, reason: damage}
+	}
+	if lack := obs.lackOfRoom(r); lack.LacksRoom() && !r.InSync {
+		f := defect{replica: r, reason: describeLackOfRoom(lack)}
+		// The stale rows give way to their own replacement only while the region can spare them.
+		f.damaged = lack.FitsInPlace && obs.countCopies(region) >= minCopiesToRebuildInPlace
+		if f.damaged {
+			f.dueIn = d.recordDamage(obs, region, r)
+		}
+		return f
 	}
 	f := defect{replica: r}
 	if fault := obs.Fault(region, r); fault.Suspect {

@@ -151,6 +151,8 @@ func (d *Loop) runRound(ctx context.Context) (moved bool, err error) {
 	if d.budget, err = d.CopyBudget(obs.Cluster, records); err != nil {
 		return false, err
 	}
+	d.budget.AddCatchUps(obs.CatchingUpNodes())
+	d.Tracker.SetCopiesPerNode(d.budget.CopiesPerNode())
 	defer func() { d.Tracker.SetCopyRateLimits(d.budget.BandwidthBySource()) }()
 	d.arrivals.update(records, obs.Now, d.Tracker.Config().Interval)
 	stopped, _, err := control.CurrentHalt(view)

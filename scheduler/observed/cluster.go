@@ -51,6 +51,8 @@ type Cluster struct {
 	damaged map[metasrv.ReplicaID]heartbeat.DamagedReplica
 	// blocked has the replicas that running nodes report as blocked.
 	blocked map[metasrv.NodeID]nodehealth.BlockedReplicas
+	// copies has the nodes that report incoming copies.
+	copies map[metasrv.NodeID]*nodehealth.Copies
 	// openings has the shared regions that were blocked, and have not opened since.
 	openings map[metasrv.RegionID]nodehealth.BlockedOpening
 	// differences has the regions whose hashes differ. Only IgnoreFailoverTimeouts fills it.
@@ -122,6 +124,7 @@ func (c *Cluster) Nodes() ([]heartbeat.NodeStatus, error) {
 		}
 		c.damaged = c.Tracker.DamagedReplicas()
 		c.blocked = c.Tracker.BlockedReplicas(c.Now)
+		c.copies = c.Tracker.Copies(c.Now)
 		c.openings = c.Tracker.BlockedOpenings().Load()
 		c.Unled = slices.DeleteFunc(c.Tracker.PendingPromotions(), func(u heartbeat.PendingPromotion) bool {
 			_, blocked := c.blocked[u.Node][u.Replica]

@@ -28,6 +28,8 @@ type Node struct {
 	// Program is what the process runs, and Blocked has the replicas whose logs it can't apply.
 	Program nodehealth.Program
 	Blocked nodehealth.BlockedReplicas
+	// Copies is nil unless copies to the node run, wait or fail.
+	Copies *nodehealth.Copies
 	// Fills has the FillReports of the latest heartbeat, by replica.
 	Fills map[metasrv.ReplicaID]*metasrvpb.FillReport
 	// SchemaErrors says why replicas can't store a schema.
@@ -52,6 +54,7 @@ func (n *Node) BeginProcess() {
 	n.Unlisted, n.Damaged, n.Fills = nil, nil, nil
 	n.Program = nodehealth.Program{}
 	n.Blocked = nil
+	n.Copies = nil
 	n.clock, n.inventory = clockOffset{}, inventory{}
 }
 

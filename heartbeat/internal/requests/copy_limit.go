@@ -7,9 +7,11 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// CopyLimitStore holds the bandwidth limits for copying replicas.
+// CopyLimitStore holds the limits for copying replicas.
 type CopyLimitStore struct {
 	limits atomic.Pointer[copyLimits] // nil before SetCopyRateLimits
+	// CopiesPerNode is 0 until it is known.
+	CopiesPerNode atomic.Uint32
 }
 
 // copyLimits is an immutable set of per-node bandwidth limits, with a default for unlisted nodes.

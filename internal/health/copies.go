@@ -1,0 +1,33 @@
+package health
+
+import (
+	"fmt"
+
+	"github.com/metasrv/metasrv/internal/nodehealth"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// CopiesFail describes replicas that don't catch up with snapshots. The advice is for the first.
+func CopiesFail(all []nodehealth.FailedCopy) Problem {
+	first := all[0]
+	place := func(f nodehealth.FailedCopy) string { return fmt.Sprintf("region %s on node %d", f.Region, f.Node) }
+	p := notice("failed_copies", "the replica of %s needs a snapshot, and doesn't catch up: %s%s", place(first), first.Error, alsoAffected(all[1:], place)).
+		suchAs(nodeSubject(first.Node), regionSubject(first.Region))
+	move := fmt.Sprintf("metactl region migrate %s --from %d", first.Region, first.Node)
+	switch first.Cause {
+	case metasrvpb.FailedCopy_CAUSE_NO_ROOM:
+		p = p.advise(fmt.Sprintf("Free or enlarge the disk of node %d, and the copy begins by itself", first.Node)).
+			inspect("Or move the replica to another datanode. Unless repairs are off, metasrv does that as soon as one has room", move)
+		if first.FitsInPlace {
+			p = p.inspect("Or rebuild it in place of the stale rows, as metasrv does by itself while two other replicas are in sync",
+				removeCommand(first.Region, first.Node))
+		}
+	case metasrvpb.FailedCopy_CAUSE_OVERRUN:
+		p = p.advise("During a snapshot, the region leader gets more writes than its log keeps. Raise MaxLogBytes of the datanodes, or slow the writes down").
+			inspect("If the bandwidth of copies is limited, raise it", "metactl scheduler limits --copy-mbps 0")
+	default:
+		p = p.advise(fmt.Sprintf("Look at the disk, the log and the build of node %d. The snapshot is sent again by itself", first.Node)).
+			inspect("To rebuild the replica on another datanode", move)
+	}
+	return p.run("Then wait for the regions", cmdAwaitCatchUp).withList(len(all))
+}
