@@ -1,6 +1,7 @@
 package datanode
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -17,6 +18,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client/datanode/internal/checksum"
 )
 
 const (
@@ -117,19 +119,36 @@ func OpenFolder(path string, node metasrv.NodeID, logger *slog.Logger) (f *Folde
 // readIdentity returns the identity of the data folder at path. It is zero for a new folder.
 func readIdentity(path string) (identity, error) {
 	var id identity
-	switch data, err := os.ReadFile(filepath.Join(path, identityFile)); {
-	case errors.Is(err, fs.ErrNotExist):
+	file, err := os.ReadFile(filepath.Join(path, identityFile))
+	if errors.Is(err, fs.ErrNotExist) {
 		if names, _ := fs.Glob(os.DirFS(path), replicaPrefix+"*"); len(names) > 0 {
 			return id, fmt.Errorf("data folder %s holds replicas but no %s: restore it from a copy, or start with an empty folder", path, identityFile)
 		}
-	case err != nil:
+		return id, nil
+	}
+	if err != nil {
 		return id, fmt.Errorf("data folder: %w", err)
-	case json.Unmarshal(data, &id) != nil || id.StorageUUID == "":
-		return id, fmt.Errorf("data folder %s: %s is damaged: restore it from a copy, or start with an empty folder", path, identityFile)
-	case id.Format != id.format():
+	}
+	data, err := checksum.JSON.Verify("", file, isReleasedIdentity)
+	if err == nil {
+		err = json.Unmarshal(data, &id)
+	}
+	if err != nil {
+		return id, fmt.Errorf("data folder %s: %s is damaged: %w: restore it from a copy, or start with an empty folder", path, identityFile, err)
+	}
+	if id.Format != id.format() {
 		return id, fmt.Errorf("data folder %s has format %d, this program reads format %d", path, id.Format, identityFormat)
 	}
 	return id, nil
+}
+
+// isReleasedIdentity reports whether file is an identity without a checksum. It gets one when the
+// node registers.
+func isReleasedIdentity(file []byte) bool {
+	var id identity
+	decoder := json.NewDecoder(bytes.NewReader(file))
+	decoder.DisallowUnknownFields()
+	return decoder.Decode(&id) == nil && id.StorageUUID != ""
 }
 
 func (f *Folder) loadIdentity(node metasrv.NodeID) error {
@@ -149,7 +168,7 @@ func (f *Folder) loadIdentity(node metasrv.NodeID) error {
 func (f *Folder) saveIdentity(id identity) error {
 	data, err := json.MarshalIndent(id, "", "  ")
 	if err == nil {
-		err = WriteFile(filepath.Join(f.path, identityFile), append(data, '\n'))
+		err = WriteFile(filepath.Join(f.path, identityFile), checksum.JSON.Add("", append(data, '\n')))
 	}
 	if err != nil {
 		return fmt.Errorf("data folder: %w", err)

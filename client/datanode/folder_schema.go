@@ -28,11 +28,11 @@ func (s *folderStore[R]) SetTable(_ context.Context, region metasrv.RegionID, ta
 	}
 	state := *r.state.Load()
 	state.Table = table
-	if err := s.save(state); err != nil {
+	if err := s.save(r, state); err != nil {
 		return s.probeAfter(err)
 	}
 	if err := replica.SetTable(table); err != nil {
-		return s.probeAfter(errors.Join(err, s.save(*r.state.Load())))
+		return s.probeAfter(errors.Join(err, s.save(r, *r.state.Load())))
 	}
 	r.state.Store(&state)
 	return nil

@@ -15,16 +15,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
-	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 const (
-	recordFile = "replica.pb"
 	// replicaDirFormat has the table, the number of the region, and the replica.
 	replicaDirFormat = replicaPrefix + "%d-%d-%d"
 	// idleSizeInterval is how often the size of a replica without new entries is measured.
@@ -56,6 +52,8 @@ type storedReplica[R Replica] struct {
 	reported atomic.Pointer[error]
 	units    *client.ReplicaCounter
 	size     atomic.Uint64
+	// lacksChecksum is true while the recordFile is from an earlier release.
+	lacksChecksum atomic.Bool
 	// measureSizes owns measuredAt and measuredEnd.
 	measuredAt  time.Time
 	measuredEnd Position
@@ -134,13 +132,10 @@ func (s *folderStore[R]) Reopen(_ context.Context, region metasrv.RegionID) {
 
 // loadReplica adds the replica with the ids in state, with a Damage if it can't be opened.
 func (s *folderStore[R]) loadReplica(state ReplicaState) {
-	record := &datanodepb.ReplicaRecord{}
-	data, err := os.ReadFile(filepath.Join(s.dir(state), recordFile))
-	if err == nil && (proto.Unmarshal(data, record) != nil || record.GetLeaderEpoch() == 0) {
-		err = errors.New(recordFile + " is damaged")
-	}
+	record, hasChecksum, err := readRecord(s.dir(state), state.Region)
 	r := &storedReplica[R]{}
 	if err == nil {
+		r.lacksChecksum.Store(!hasChecksum)
 		state.Table, state.Assignment = record.GetTable(), Assignment{
 			Role: record.GetRole(), Demoted: record.GetDemoted(), Epoch: record.GetLeaderEpoch(),
 			ConfVersion: record.GetConfig().GetConfVersion(), Config: record.GetConfig(),
@@ -270,7 +265,7 @@ func (s *folderStore[R]) Create(_ context.Context, state ReplicaState) error {
 		err = s.openReplica(r, state, true)
 	}
 	if err == nil {
-		if err = errors.Join(s.save(state), SyncDir(s.path)); err == nil {
+		if err = errors.Join(s.save(r, state), SyncDir(s.path)); err == nil {
 			s.add(r, state)
 			return nil
 		}
@@ -279,21 +274,19 @@ func (s *folderStore[R]) Create(_ context.Context, state ReplicaState) error {
 	return s.probeAfter(errors.Join(err, os.RemoveAll(s.dir(state))))
 }
 
-func (s *folderStore[R]) save(state ReplicaState) error {
-	data, err := proto.Marshal(&datanodepb.ReplicaRecord{
-		Table: state.Table, Config: state.Config, Role: state.Role, Demoted: state.Demoted, LeaderEpoch: state.Epoch,
-	})
-	if err != nil {
+func (s *folderStore[R]) save(r *storedReplica[R], state ReplicaState) error {
+	if err := writeRecord(s.dir(state), state); err != nil {
 		return err
 	}
-	return WriteFile(filepath.Join(s.dir(state), recordFile), data)
+	r.lacksChecksum.Store(false)
+	return nil
 }
 
 func (s *folderStore[R]) Assign(_ context.Context, region metasrv.RegionID, a Assignment) error {
 	r := s.get(region)
 	state := *r.state.Load()
 	state.Assignment = a
-	if err := s.save(state); err != nil {
+	if err := s.save(r, state); err != nil {
 		return s.probeAfter(err)
 	}
 	r.state.Store(&state)

@@ -198,6 +198,7 @@ func OpenShared[R Replica](cfg Config, shared SharedOpener, open func(ReplicaInf
 // returns nil. Keep serving requests until then. After an error, the process should end.
 func (n *Node[R]) Run(ctx context.Context) error {
 	n.manager.spawn(func() { n.store.measureSizes(n.manager.ctx) })
+	n.manager.spawn(func() { n.store.upgradeRecords(n.manager.ctx, n.manager) })
 	return n.agent.Run(ctx, n.manager)
 }
 

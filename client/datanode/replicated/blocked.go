@@ -1,12 +1,15 @@
 package replicated
 
 import (
+	"bytes"
 	"errors"
+	"fmt"
 	"os"
 	"strings"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/internal/checksum"
 	"github.com/metasrv/metasrv/client/datanode/internal/outcomes"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -43,7 +46,7 @@ func (r *replica) block(b *blockage) {
 	if !b.NeedsSnapshot {
 		return
 	}
-	if err := datanode.WriteFile(r.path(divergedFile), []byte(inconsistentPrefix+b.NeededBuild+"\n"+b.Cause)); err != nil {
+	if err := writeText(r.path(divergedFile), []byte(inconsistentPrefix+b.NeededBuild+"\n"+b.Cause)); err != nil {
 		_ = r.fail(errors.Join(errDiverged, err))
 	}
 }
@@ -53,9 +56,26 @@ func (r *replica) markInconsistent(neededBuild, cause string) {
 	r.block(&blockage{BlockedError: datanode.BlockedError{NeededBuild: neededBuild, NeedsSnapshot: true, Cause: cause}})
 }
 
+// readDiverged returns the reason in the replica's divergedFile. Release 0.4.0 has written it only
+// for damaged replicas, so its text has no effect.
+func (r *replica) readDiverged() ([]byte, error) {
+	path := r.path(divergedFile)
+	file, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	reason, err := checksum.Text.Verify(ownerOf(path), file, func(file []byte) bool {
+		return len(file) > 0 && !bytes.HasPrefix(file, []byte(inconsistentPrefix)) && !bytes.Contains(file, []byte("\nchecksum "))
+	})
+	if err != nil {
+		return nil, fmt.Errorf("%s is damaged: %w", divergedFile, err)
+	}
+	return reason, nil
+}
+
 // readInconsistent returns the blockage in the replica's divergedFile, or nil.
 func (r *replica) readInconsistent() *blockage {
-	data, _ := os.ReadFile(r.path(divergedFile)) // checkIntact reports the error
+	data, _ := r.readDiverged() // checkIntact reports the error
 	text, ok := strings.CutPrefix(string(data), inconsistentPrefix)
 	if !ok {
 		return nil

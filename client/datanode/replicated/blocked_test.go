@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -81,7 +80,7 @@ func TestStatusAsksForTheNodeThatCanSendASnapshot(t *testing.T) {
 		c.lead(c.nodes[0])
 		c.crashAll(nil)
 		for _, folder := range c.replicaFolders()[1:] {
-			c.must(os.WriteFile(filepath.Join(folder, divergedFile), []byte(inconsistentPrefix+"lenient\nan outcome differs"), 0o600))
+			c.must(writeText(filepath.Join(folder, divergedFile), []byte(inconsistentPrefix+"lenient\nan outcome differs")))
 		}
 		c.switchTo(lenient, alreadyDown, c.nodes[1:]...)
 		c.wantStatus("needs a snapshot", "an outcome differs", "Start node 1,")

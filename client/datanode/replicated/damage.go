@@ -53,7 +53,7 @@ func (r *replica) failRead(cause error) error {
 // diverge is like fail, but it outlasts a restart.
 func (r *replica) diverge(cause error) {
 	if r.ctx.Err() == nil {
-		_ = r.fail(errors.Join(cause, datanode.WriteFile(r.path(divergedFile), []byte(cause.Error()))))
+		_ = r.fail(errors.Join(cause, writeText(r.path(divergedFile), []byte(cause.Error()))))
 	}
 }
 
@@ -95,7 +95,7 @@ func (r *replica) readLog(after, last uint64, maxBytes int) (datanode.Position, 
 
 // checkIntact returns an error if the loaded state and the log may lack acknowledged writes.
 func (r *replica) checkIntact() error {
-	if reason, err := os.ReadFile(r.path(divergedFile)); !errors.Is(err, fs.ErrNotExist) && r.readInconsistent() == nil {
+	if reason, err := r.readDiverged(); !errors.Is(err, fs.ErrNotExist) && r.readInconsistent() == nil {
 		return cmp.Or(err, errors.New(string(reason)))
 	}
 	if r.log.EndLost() {

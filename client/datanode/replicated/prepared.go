@@ -29,6 +29,7 @@ func (r *replica) logHasSnapshot() bool { return r.log.End().Epoch >= preparedEp
 
 // savePrepared is saveSnapshot for a target whose snapshot fits into memory. Its log must be empty.
 func (r *replica) savePrepared(header *datanodepb.SnapshotHeader, writeData func(io.Writer) error) error {
+	header.RegionId = uint64(r.info.Region)
 	var data bytes.Buffer
 	if err := encodeSnapshot(&data, header, writeData); err != nil {
 		return err

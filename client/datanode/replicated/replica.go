@@ -173,7 +173,7 @@ func (r *replica) prepareFiles() (err error) {
 	for _, name := range leftovers {
 		err = errors.Join(err, os.Remove(r.path(name)))
 	}
-	err = errors.Join(err, r.migrateLog())
+	err = errors.Join(err, r.migrateLog(), r.checkSnapshotRegion())
 	r.log = r.s.storage.logs.Get(r.id())
 	return err
 }

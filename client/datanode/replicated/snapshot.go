@@ -15,6 +15,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protodelim"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/datanode"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
@@ -97,6 +98,29 @@ func readSnapshot(path string, use snapshotUser) error {
 	return errors.Join(decodeSnapshot(file, use), file.Close())
 }
 
+// checkSnapshotRegion returns an error if the replica has the snapshot file of another region. It
+// leaves all other faults to the backend.
+func (r *replica) checkSnapshotRegion() error {
+	file, err := os.Open(r.path(snapshotFile))
+	if err != nil {
+		return nil //nolint:nilerr // the backend reports it
+	}
+	defer file.Close()
+	var region metasrv.RegionID
+	_ = decodeSnapshot(file, func(header *datanodepb.SnapshotHeader, data *bufio.Reader) (err error) {
+		if named := metasrv.RegionID(header.GetRegionId()); named != 0 && named != r.info.Region {
+			if _, err = io.Copy(io.Discard, data); err == nil { // the checksum confirms the header
+				region = named
+			}
+		}
+		return err
+	})
+	if region != 0 {
+		return fmt.Errorf("the file %s belongs to region %s", snapshotFile, region)
+	}
+	return nil
+}
+
 // contextWriter fails once its context is done.
 type contextWriter struct {
 	ctx context.Context
@@ -134,5 +158,6 @@ func (r *replica) replaceSnapshot(path string) error {
 
 // saveSnapshot replaces the replica's snapshot file. The caller has the turn.
 func (r *replica) saveSnapshot(header *datanodepb.SnapshotHeader, writeData func(io.Writer) error) error {
+	header.RegionId = uint64(r.info.Region)
 	return r.withTempSnapshot(func(w io.Writer) error { return encodeSnapshot(w, header, writeData) }, r.replaceSnapshot)
 }

@@ -1,15 +1,18 @@
 package replicated
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 
 	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/internal/checksum"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
@@ -29,15 +32,30 @@ type hashFile struct {
 	last atomic.Pointer[datanode.StateHash]
 }
 
-// load reads the file. Without one, the replica has no hash.
+// load reads the file. Without an intact one, the replica has no hash.
 func (f *hashFile) load(path string) {
 	f.path = path
-	h := &datanode.StateHash{}
-	data, _ := os.ReadFile(path)
+	file, _ := os.ReadFile(path)
+	data, _ := checksum.Text.Verify(ownerOf(path), file, func(file []byte) bool { return bytes.Equal(encodeHash(decodeHash(file)), file) })
+	f.last.Store(new(decodeHash(data)))
+}
+
+func encodeHash(h datanode.StateHash) []byte { return fmt.Appendf(nil, hashFileFormat, h.Seq, h.Sum) }
+
+// decodeHash returns zero if data is no hash.
+func decodeHash(data []byte) (h datanode.StateHash) {
 	if _, err := fmt.Sscanf(string(data), hashFileFormat, &h.Seq, &h.Sum); err != nil || len(h.Sum) != sha256.Size {
-		h = &datanode.StateHash{}
+		return datanode.StateHash{}
 	}
-	f.last.Store(h)
+	return h
+}
+
+// ownerOf returns the name of the replica's folder that has the file at path.
+func ownerOf(path string) string { return filepath.Base(filepath.Dir(path)) }
+
+// writeText replaces a text file in the folder of a replica, and adds its checksum.
+func writeText(path string, text []byte) error {
+	return datanode.WriteFile(path, checksum.Text.Add(ownerOf(path), text))
 }
 
 // store keeps h, unless a later hash has finished first. A zero h removes the hash.
@@ -51,7 +69,7 @@ func (f *hashFile) store(h datanode.StateHash) error {
 	if h.Sum == nil {
 		return os.RemoveAll(f.path)
 	}
-	return datanode.WriteFile(f.path, fmt.Appendf(nil, hashFileFormat, h.Seq, h.Sum))
+	return writeText(f.path, encodeHash(h))
 }
 
 // StartHash implements datanode.Verifier.

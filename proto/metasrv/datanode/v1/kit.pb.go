@@ -924,7 +924,9 @@ type SnapshotHeader struct {
 	// The data version of the state. 0: version 1.
 	DataVersion uint32 `protobuf:"varint,9,opt,name=data_version,json=dataVersion,proto3" json:"data_version,omitempty"`
 	// The name of the build whose StateMachine has written the data. Empty from releases up to 0.4.0.
-	Build         string `protobuf:"bytes,10,opt,name=build,proto3" json:"build,omitempty"`
+	Build string `protobuf:"bytes,10,opt,name=build,proto3" json:"build,omitempty"`
+	// The region whose replica has saved the file. 0 from releases up to 0.4.0.
+	RegionId      uint64 `protobuf:"varint,11,opt,name=region_id,json=regionId,proto3" json:"region_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1027,6 +1029,13 @@ func (x *SnapshotHeader) GetBuild() string {
 		return x.Build
 	}
 	return ""
+}
+
+func (x *SnapshotHeader) GetRegionId() uint64 {
+	if x != nil {
+		return x.RegionId
+	}
+	return 0
 }
 
 // AppliedWrite is the outcome of a write, which is kept for its retries.
@@ -1541,7 +1550,7 @@ const file_metasrv_datanode_v1_kit_proto_rawDesc = "" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12A\n" +
 	"\rdata_versions\x18\x03 \x01(\v2\x1c.metasrv.v1.DataVersionRangeR\fdataVersions\"#\n" +
 	"\rFetchResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"\x92\x03\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"\xaf\x03\n" +
 	"\x0eSnapshotHeader\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x129\n" +
@@ -1553,20 +1562,21 @@ const file_metasrv_datanode_v1_kit_proto_rawDesc = "" +
 	"\asources\x18\b \x03(\v2 .metasrv.datanode.v1.LogPositionR\asources\x12!\n" +
 	"\fdata_version\x18\t \x01(\rR\vdataVersion\x12\x14\n" +
 	"\x05build\x18\n" +
-	" \x01(\tR\x05build\"\x85\x01\n" +
+	" \x01(\tR\x05build\x12\x1b\n" +
+	"\tregion_id\x18\v \x01(\x04R\bregionId\"\x85\x01\n" +
 	"\fAppliedWrite\x12\x19\n" +
 	"\bwrite_id\x18\x01 \x01(\fR\awriteId\x12\x17\n" +
 	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\x12\x16\n" +
 	"\x06result\x18\x03 \x01(\fR\x06result\x12\x1d\n" +
 	"\arefusal\x18\x04 \x01(\fH\x00R\arefusal\x88\x01\x01B\n" +
 	"\n" +
-	"\b_refusal\"\xd4\x01\n" +
+	"\b_refusal\"\xda\x01\n" +
 	"\rReplicaRecord\x12'\n" +
 	"\x05table\x18\x01 \x01(\v2\x11.metasrv.v1.TableR\x05table\x120\n" +
 	"\x06config\x18\x02 \x01(\v2\x18.metasrv.v1.RegionConfigR\x06config\x12+\n" +
 	"\x04role\x18\x03 \x01(\x0e2\x17.metasrv.v1.ReplicaRoleR\x04role\x12\x18\n" +
 	"\ademoted\x18\x04 \x01(\bR\ademoted\x12!\n" +
-	"\fleader_epoch\x18\x05 \x01(\x04R\vleaderEpoch\"?\n" +
+	"\fleader_epoch\x18\x05 \x01(\x04R\vleaderEpochJ\x04\b\x0f\x10\x10\"?\n" +
 	"\vLogPosition\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\"4\n" +
