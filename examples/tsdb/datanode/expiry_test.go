@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/metasrv/metasrv/examples/tsdb/internal/pagesums"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -45,7 +46,7 @@ func testFailingExpiryIsReported(t *testing.T) {
 	n := startAll(t, m, 1)[0]
 	createAll(t, schema("host", "t"), n)
 	n.mustWrite(t, "w", row(1, 1))
-	db, err := sql.Open("sqlite", filepath.Join(n.config.DataDir, n.replica(t).GetFile()))
+	db, err := sql.Open("sqlite", filepath.Join(n.config.DataDir, n.replica(t).GetFile())+"?vfs="+pagesums.VFS)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -4,9 +4,12 @@ import (
 	"context"
 	"net"
 	"path/filepath"
+	"slices"
+	"strings"
 	"sync"
 	"testing"
 
+	"github.com/metasrv/metasrv/examples/tsdb/internal/pagesums"
 	"github.com/metasrv/metasrv/raftfsm/memnet"
 )
 
@@ -180,5 +183,5 @@ func leftovers(t *testing.T, n *node) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return left
+	return slices.DeleteFunc(left, func(path string) bool { return strings.HasSuffix(path, pagesums.Suffix) })
 }

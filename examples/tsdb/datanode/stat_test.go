@@ -11,6 +11,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/examples/tsdb/batch"
+	"github.com/metasrv/metasrv/examples/tsdb/internal/pagesums"
 	"github.com/metasrv/metasrv/examples/tsdb/processor"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	"github.com/metasrv/metasrv/examples/tsdb/store"
@@ -35,7 +36,7 @@ func newEndlessReplica(t *testing.T, s *Service) *store.Replica {
 	if _, err := r.Append(t.Context(), 3, []store.Write{{ID: []byte("1"), Rows: b.Take()}}, false, 0); err != nil {
 		t.Fatal(err)
 	}
-	db, err := sql.Open("sqlite", filepath.Join(s.store.Path(), r.File()))
+	db, err := sql.Open("sqlite", filepath.Join(s.store.Path(), r.File())+"?vfs="+pagesums.VFS)
 	if err != nil {
 		t.Fatal(err)
 	}

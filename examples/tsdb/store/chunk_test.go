@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv/examples/tsdb/internal/pagesums"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	"github.com/metasrv/metasrv/examples/tsdb/store"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -18,7 +19,7 @@ import (
 // numberIn runs a statement that returns one number in an SQLite file.
 func numberIn(t *testing.T, path, statement string) (n int) {
 	t.Helper()
-	db, err := sql.Open("sqlite", path)
+	db, err := sql.Open("sqlite", path+"?vfs="+pagesums.VFS)
 	must(t, err)
 	must(t, errors.Join(db.QueryRowContext(t.Context(), statement).Scan(&n), db.Close()))
 	return n

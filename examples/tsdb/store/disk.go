@@ -25,7 +25,7 @@ func (f *folder) annotateError(err error) error {
 // mayBeDiskError reports whether err is an SQLite file access error, as opposed to corruption.
 func mayBeDiskError(err error) bool {
 	e, ok := errors.AsType[*sqlite.Error](err)
-	if !ok {
+	if !ok || isChecksumError(err) {
 		return false
 	}
 	switch e.Code() & 0xff {

@@ -8,6 +8,7 @@ import (
 	sqlitelib "modernc.org/sqlite/lib"
 
 	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/examples/tsdb/internal/pagesums"
 )
 
 // These sentinel errors are returned wrapped with the region or file name. Test for them with
@@ -41,7 +42,7 @@ var (
 
 // isCorruptionError reports whether err indicates a corrupt file, which a retry can't fix.
 func isCorruptionError(err error) bool {
-	if errors.Is(err, ErrDamaged) {
+	if errors.Is(err, ErrDamaged) || errors.Is(err, pagesums.ErrMismatch) || isChecksumError(err) {
 		return true
 	}
 	e, ok := errors.AsType[*sqlite.Error](err)

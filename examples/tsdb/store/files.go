@@ -11,6 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+
+	"github.com/metasrv/metasrv/examples/tsdb/internal/pagesums"
 )
 
 const (
@@ -24,8 +26,8 @@ const (
 	// KB of memory.
 	maxOpenReplicas = 1024
 	// fdsPerReplica is the file descriptor budget per open replica. It covers the database file
-	// and the WAL for both the reader and the writer, the shared-memory index, and concurrent
-	// queries.
+	// and the WAL for both the reader and the writer, the shared-memory index, the checksums, and
+	// concurrent queries.
 	fdsPerReplica = 8
 )
 
@@ -85,7 +87,7 @@ func (f *sqliteFile) setTempStore(ctx context.Context, rows int) error {
 // It sets synchronous=FULL, because a region leader must never have fewer writes than its
 // followers, even after a power failure.
 func openFile(path string, create bool) (*sqliteFile, error) {
-	if err := registerFunctions(); err != nil {
+	if err := errors.Join(registerFunctions(), pagesums.Register()); err != nil {
 		return nil, err
 	}
 	mode := "rw"
@@ -93,7 +95,7 @@ func openFile(path string, create bool) (*sqliteFile, error) {
 		mode = "rwc"
 	}
 	dsn := func(pragmas ...string) string {
-		q := url.Values{"mode": {mode}, "_pragma": append(pragmas, busyTimeoutPragma), "_txlock": {"immediate"}}
+		q := url.Values{"mode": {mode}, "vfs": {pagesums.VFS}, "_pragma": append(pragmas, busyTimeoutPragma), "_txlock": {"immediate"}}
 		return (&url.URL{Scheme: "file", Path: path, RawQuery: q.Encode()}).String()
 	}
 	pragmas := []string{"journal_mode(WAL)", "temp_store(MEMORY)", "synchronous(FULL)", "cache_size(-4096)", fmt.Sprintf("journal_size_limit(%d)", walSizeLimit)}

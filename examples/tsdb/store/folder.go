@@ -10,6 +10,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/examples/tsdb/internal/pagesums"
 )
 
 // tempSuffix marks temporary files, which hold no acknowledged state and can be deleted after a
@@ -45,7 +46,7 @@ func (f *folder) removeTempFiles() error {
 		if !strings.HasPrefix(name, "region-") {
 			continue
 		}
-		leftover := strings.Contains(name, tempSuffix)
+		leftover := strings.Contains(strings.TrimSuffix(name, pagesums.Suffix), tempSuffix)
 		for _, suffix := range sqliteSuffixes {
 			if main, ok := strings.CutSuffix(name, suffix); ok {
 				_, err := os.Stat(filepath.Join(f.Path(), main))
@@ -61,8 +62,8 @@ func (f *folder) removeTempFiles() error {
 	return nil
 }
 
-// sqliteSuffixes lists the suffixes of SQLite's auxiliary files.
-var sqliteSuffixes = []string{"-wal", "-shm"}
+// sqliteSuffixes lists the suffixes of a database's auxiliary files.
+var sqliteSuffixes = []string{"-wal", "-shm", pagesums.Suffix}
 
 // remove deletes a replica's files. The database file goes first, so that a crash can't leave a
 // database without its write-ahead log.

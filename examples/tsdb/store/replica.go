@@ -16,6 +16,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/examples/tsdb/internal/pagesums"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 )
 
@@ -37,6 +38,8 @@ type Replica struct {
 	units      *client.ReplicaCounter
 	// firstPinnedSeq is the first sequence number that PinLogFrom protects from log trimming, or 0.
 	firstPinnedSeq atomic.Uint64
+	// hasChecksums is true once each page of the file is known to have a checksum.
+	hasChecksums atomic.Bool
 
 	// fileMu is held while the file is opened or closed. Heartbeats need mu, so mu is never held
 	// while the disk works.
@@ -240,12 +243,14 @@ func (r *Replica) markDamaged(err error) {
 	if r.damage != nil {
 		return
 	}
-	message := "replica is not served: restore its file from a copy, or drop the replica"
+	message := "replica is not served: restore all its files from a copy, or drop the replica"
 	switch {
 	case errors.Is(err, ErrFormat):
 		message = "replica is not served: its file is of another version"
 	case errors.Is(err, ErrDiskNotWritable):
 		message = "replica is not served until the disk has space"
+	case isChecksumError(err): // SQLite calls it an I/O error
+		err = fmt.Errorf("%w: %w", ErrDamaged, pagesums.ErrMismatch)
 	case !errors.Is(err, ErrDamaged):
 		err = fmt.Errorf("%w: %w", ErrDamaged, err)
 	}

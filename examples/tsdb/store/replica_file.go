@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/examples/tsdb/internal/pagesums"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -61,12 +62,16 @@ func (r *Replica) create(ctx context.Context, d *tsdbpb.CreateRegionRequest) err
 	if _, err := os.Lstat(r.path()); err == nil {
 		return fmt.Errorf("%w: %s is in the way", ErrExists, r.path())
 	}
+	if err := os.RemoveAll(r.path() + pagesums.Suffix); err != nil { // of a file that an operator has deleted
+		return err
+	}
 	if err := os.Rename(temporary, r.path()); err != nil {
 		return err
 	}
 	if err := r.store.folder.sync(); err != nil {
 		return err
 	}
+	r.addChecksums(ctx)
 	r.table.Store(t)
 	r.state = initialState(d)
 	return nil

@@ -15,7 +15,7 @@ func (s *Store) retire(r *Replica) error {
 	if err := s.folder.remove(r.name); err != nil {
 		return err
 	}
-	s.retiring.Go(func() {
+	s.background.Go(func() {
 		select {
 		case <-drained:
 		case <-s.closed.Done():

@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/metasrv/metasrv/examples/tsdb/internal/pagesums"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -64,6 +65,9 @@ func (r *Replica) readInPlace(ctx context.Context, read func(io.Reader) error) e
 		defer func() { _ = tx.Rollback() }() // it has changed nothing
 		if err := r.pinCheckpoint(ctx, f, tx); err != nil {
 			return fmt.Errorf("copy region %s: %w", r.region, err)
+		}
+		if err := pagesums.Verify(ctx, r.path()); err != nil {
+			return err
 		}
 		return readFile(r.path(), func(file io.Reader) error { return read(inPlaceReader{file, r}) })
 	})
@@ -343,6 +347,7 @@ func (c *IncomingSnapshot) swapReplica(ctx context.Context) (*Replica, error) {
 	}
 	err := c.replaceFile()
 	fresh := newReplica(old.store, old.region, old.id)
+	fresh.addChecksums(ctx)
 	if e := fresh.load(context.WithoutCancel(ctx)); e != nil {
 		fresh.markDamaged(e)
 	}
@@ -371,6 +376,9 @@ func (c *IncomingSnapshot) replaceFile() error {
 		if err := os.Remove(path + suffix); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
 		}
+	}
+	if err := c.replica.store.folder.sync(); err != nil { // the old checksums must not outlast their file
+		return err
 	}
 	if err := os.Rename(c.path, path); err != nil {
 		return err

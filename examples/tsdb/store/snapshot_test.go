@@ -96,7 +96,7 @@ func (c *copied) expect(t *testing.T, writes int) {
 	if got := query(t, c.follower, &tsdbpb.QueryRequest{}); len(got) != writes {
 		t.Errorf("%d rows, want %d", len(got), writes)
 	}
-	if left, _ := filepath.Glob(filepath.Join(c.folder, "*.tmp*")); len(left) > 0 {
+	if left, _ := filepath.Glob(filepath.Join(c.folder, "*.db.*tmp*")); len(left) > 0 {
 		t.Errorf("left: %v", left)
 	}
 	c.follow(t, 1<<30)

@@ -55,8 +55,9 @@ type Store struct {
 	maxSpoolBytes               int64
 	// blockedQueries counts the queries that are blocked on slow clients.
 	blockedQueries atomic.Int64
-	// retiring tracks the dropped replicas whose queries go on, until closed is done.
-	retiring   sync.WaitGroup
+	// background tracks addChecksumsLoop, and the dropped replicas whose queries go on. They end
+	// when closed is done.
+	background sync.WaitGroup
 	closed     context.Context
 	markClosed context.CancelFunc
 
@@ -90,6 +91,7 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 	if err := s.load(ctx); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
+	s.background.Go(s.addChecksumsLoop)
 	return s, nil
 }
 
@@ -145,7 +147,7 @@ func (s *Store) Reopen(ctx context.Context, region metasrv.RegionID) {
 // Close waits for in-flight operations, closes all replicas and unlocks the data folder.
 func (s *Store) Close() error {
 	s.markClosed()
-	s.retiring.Wait()
+	s.background.Wait()
 	s.mu.Lock()
 	replicas := s.replicas
 	s.replicas = map[metasrv.RegionID]*Replica{}

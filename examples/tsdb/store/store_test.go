@@ -20,6 +20,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/examples/tsdb/batch"
+	"github.com/metasrv/metasrv/examples/tsdb/internal/pagesums"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	"github.com/metasrv/metasrv/examples/tsdb/store"
 	"github.com/metasrv/metasrv/internal/devtools/seed"
@@ -638,7 +639,7 @@ func TestOtherVersion(t *testing.T) {
 			t.Fatal(err)
 		}
 		path := filepath.Join(folder, "region-1024-3-7.db")
-		db, err := sql.Open("sqlite", path)
+		db, err := sql.Open("sqlite", path+"?vfs="+pagesums.VFS)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/metasrv/metasrv/examples/tsdb/internal/pagesums"
 )
 
 // pin reads from a file until unpin is called. Meanwhile, SQLite can't move its write-ahead log
@@ -15,7 +17,7 @@ func pin(t *testing.T, pattern string) (unpin func()) {
 	if err != nil || len(found) != 1 {
 		t.Fatalf("%s: %q, %v", pattern, found, err)
 	}
-	db, err := sql.Open("sqlite", found[0])
+	db, err := sql.Open("sqlite", found[0]+"?vfs="+pagesums.VFS)
 	if err != nil {
 		t.Fatal(err)
 	}
