@@ -229,7 +229,8 @@ func TestDamageAfterACrashLosesNoWrite(t *testing.T) {
 			leader, _ := c.rolesOfFirstRegion()
 			synctest.Wait()
 			image := filedamage.Read(t, leader.dir, "RESERVE")
-			damages := slices.DeleteFunc(image.Damages(random.Uint64(), 2), func(d filedamage.Damage) bool { return !slices.Contains(image.Kinds()[kind], d.Path) })
+			paths := image.Kinds()[kind]
+			damages := slices.DeleteFunc(image.Damages(random.Uint64(), 2), func(d filedamage.Damage) bool { return !slices.Contains(paths, d.Path) })
 			damage := damages[random.IntN(len(damages))]
 			t.Log(damage)
 			c.kill(leader)

@@ -105,7 +105,7 @@ func (r *replica) checkSnapshotRegion() error {
 	if err != nil {
 		return nil //nolint:nilerr // the backend reports it
 	}
-	defer file.Close()
+	defer func() { _ = file.Close() }() // it is only read
 	var region metasrv.RegionID
 	_ = decodeSnapshot(file, func(header *datanodepb.SnapshotHeader, data *bufio.Reader) (err error) {
 		if named := metasrv.RegionID(header.GetRegionId()); named != 0 && named != r.info.Region {

@@ -59,7 +59,7 @@ var Register = sync.OnceValue(func() (err error) {
 	tls := libc.NewTLS()
 	defer tls.Close()
 	baseVFS = sqlite.Xsqlite3_vfs_find(tls, 0)
-	address := libc.Xcalloc(tls, 1, libc.Tsize_t(unsafe.Sizeof(sqlite.Tsqlite3_vfs{})))
+	address := sqlite.Xsqlite3_malloc(tls, int32(unsafe.Sizeof(sqlite.Tsqlite3_vfs{})))
 	if baseVFS == 0 || address == 0 {
 		return errors.New("SQLite can't be initialized")
 	}

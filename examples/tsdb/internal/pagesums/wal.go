@@ -41,7 +41,7 @@ func checkWAL(path string, commit []byte) error {
 	}
 	file, err := os.Open(path)
 	if err == nil {
-		defer file.Close()
+		defer func() { _ = file.Close() }() // it is only read
 		err = checkFrames(bufio.NewReaderSize(file, scanPages*frameBytes), binary.BigEndian.Uint32(commit), commit[indexBytes:][:frameHeaderBytes])
 	}
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
