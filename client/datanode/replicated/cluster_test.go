@@ -33,7 +33,14 @@ import (
 	"github.com/metasrv/metasrv/server"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+// tinyLogLimit is the MaxLogBytes of a cluster. A follower that misses some dozen writes needs a
+// snapshot.
+const tinyLogLimit = 8 << 10
+
+func TestMain(m *testing.M) {
+	minLogLimit = tinyLogLimit
+	goleak.VerifyTestMain(m)
+}
 
 // counters adds 1 to a key with each write, so a lost or repeated write shows.
 type counters map[string]int
@@ -163,7 +170,7 @@ func (c *cluster) start(n *node) {
 	listener, err := n.host.Listen(n.ip + ":1")
 	c.must(err)
 	n.metrics = prometheus.NewRegistry()
-	began, cfg := time.Now(), Config{Listener: listener, SnapshotBytes: 1, LogBytes: 4 << 10, Metrics: n.metrics}
+	began, cfg := time.Now(), Config{Listener: listener, SnapshotBytes: 1, LogBytes: 4 << 10, MaxLogBytes: tinyLogLimit, Metrics: n.metrics}
 	cfg.ID, cfg.Dir, cfg.Addr, cfg.Metasrv, cfg.Logger = n.id, n.dir, n.ip+":1", c.clientConfig(n.host), c.logger()
 	cfg.DialOptions, cfg.Keeper = cfg.Metasrv.DialOptions, client.NewRegionKeeperWithClock(func() time.Duration { return time.Since(began) })
 	cfg.PaceWrites = func() bool { return true } // the default depends on the machine

@@ -21,6 +21,17 @@ import (
 // testLogLimit is the MaxLogBytes of a diskCluster.
 const testLogLimit = 2 << 20
 
+// withLargeLog gives the datanodes of k the default limit of the log.
+func withLargeLog(k kind) kind {
+	return func(c *cluster) func(context.Context, Config) error {
+		run := k(c)
+		return func(ctx context.Context, cfg Config) error {
+			cfg.MaxLogBytes = 0
+			return run(ctx, cfg)
+		}
+	}
+}
+
 // diskCluster is a cluster whose logs have a limit, and whose disks can be made small.
 type diskCluster struct {
 	*cluster

@@ -21,9 +21,6 @@ const (
 	// The default limit of the log is a share of the disk. It has a ceiling, because a start reads
 	// the whole log.
 	logLimitsPerDisk, maxDefaultLogLimit = 6, 8 << 30
-	minLogLimit                          = 1 << 20
-	// An engine syncs after defaultLogBytes, or this fraction of a small disk.
-	defaultLogBytes, logsPerDisk = 128 << 20, 16
 	// The index of the log has 32 bytes for each record. So the log has at most one record for each
 	// minRecordBytes of its limit, or minLogRecords.
 	minRecordBytes, minLogRecords = 4 << 10, 2 << 20
@@ -31,13 +28,15 @@ const (
 	minRoundPause = 10 * time.Millisecond
 )
 
+// minLogLimit catches a Config.MaxLogBytes in other units. Tests lower it.
+var minLogLimit int64 = 1 << 20
+
 // logBudget keeps the log of a node within its limit. One goroutine runs its rounds.
 type logBudget struct {
 	// maxBytes is the configured limit, and limit the one of the last round.
 	maxBytes int64
 	limit    atomic.Int64
-	// syncBytes is Config.LogBytes. markedAt is Usage.Appended at the last markEngineLog.
-	syncBytes, markedAt int64
+	engine   engineSchedule
 	// saves are the running checkpoints. saved gets a value when one has ended.
 	saves     sync.WaitGroup
 	saveSlots *semaphore.Weighted
@@ -47,7 +46,7 @@ type logBudget struct {
 func newLogBudget(cfg Config, disk int64) *logBudget {
 	return &logBudget{
 		maxBytes:  cmp.Or(cfg.MaxLogBytes, min(max(maxDefaultLogLimit, 2*cfg.LogBytes), disk/logLimitsPerDisk)),
-		syncBytes: cmp.Or(cfg.LogBytes, min(defaultLogBytes, disk/logsPerDisk)),
+		engine:    engineSchedule{logBytes: cmp.Or(cfg.LogBytes, min(defaultLogBytes, disk/logsPerDisk))},
 		saveSlots: semaphore.NewWeighted(checkpointWorkers),
 		saved:     make(chan struct{}, 1),
 	}
@@ -92,9 +91,8 @@ func (s *storage) shortenLog() error {
 	s.startSaves(retries, (*replica).releaseSaved)
 	usage := s.logs.Usage()
 	limit := s.updateLogLimit(usage)
-	if s.engine != nil && usage.Appended-s.budget.markedAt >= s.budget.syncBytes/2 {
-		s.budget.markedAt = usage.Appended
-		s.markEngineLog(replicas)
+	if s.engine != nil {
+		s.shortenEngineLog(replicas, usage.Appended)
 	}
 	if used := usage.Files + usage.Pending; used > sharedlog.PressureBytes(limit) {
 		live := usage.Live + usage.Pending
@@ -189,19 +187,6 @@ func (s *storage) giveUpLargestLogs(replicas []*replica, excess int64) {
 		}
 	}
 	s.startSaves(firstShares(slices.Concat(idle, copied), excess), (*replica).giveUpLog)
-}
-
-// markEngineLog runs after each half of Config.LogBytes. It releases the half before that one,
-// which takes a Sync each second time.
-func (s *storage) markEngineLog(replicas []*replica) {
-	var unsaved []*replica
-	for _, r := range replicas {
-		if r.advanceMark() > r.checkpointSeq.Load() {
-			unsaved = append(unsaved, r)
-		}
-		r.releaseLog()
-	}
-	s.startSaves(unsaved, (*replica).releaseLog)
 }
 
 // startSaves saves states in the background, so that a hanging one delays no round. It then calls

@@ -89,8 +89,9 @@ func TestSlowFollowerKeepsNoLogBeyondTheLimit(t *testing.T) {
 }
 
 func TestLogIsReleasedOnceTheFollowerIsBack(t *testing.T) {
+	t.Parallel()
 	const missed = 1 << 20
-	simulateBothKinds(t, 1, func(t *testing.T, c *cluster) {
+	test := func(t *testing.T, c *cluster) {
 		c.nodes[2].stop()
 		c.count(missed>>14, bytes.Repeat([]byte{1}, 1<<14))
 		kept := c.metric(c.nodes[0], "log_size_bytes") + c.metric(c.nodes[1], "log_size_bytes")
@@ -102,7 +103,9 @@ func TestLogIsReleasedOnceTheFollowerIsBack(t *testing.T) {
 		if left := c.sum("log_size_bytes"); kept < 2*missed || left > missed/4 {
 			t.Errorf("the logs had %d bytes for the follower, and have %d after its return", kept, left)
 		}
-	})
+	}
+	t.Run("memory", func(t *testing.T) { simulateWith(t, withLargeLog(inMemory), 1, test) })
+	t.Run("disk", func(t *testing.T) { simulateWith(t, withLargeLog(onDisk), 1, test) })
 }
 
 func TestLogLeavesRoomOnAFillingDisk(t *testing.T) {
@@ -159,7 +162,7 @@ func TestDeletedKeysGiveTheirSpaceBack(t *testing.T) {
 	k := func(*cluster) func(context.Context, Config) error {
 		return runnerOf(func(datanode.ReplicaInfo) erasable { return erasable{counters{}} })
 	}
-	simulateWith(t, k, 1, func(t *testing.T, c *cluster) {
+	simulateWith(t, withLargeLog(k), 1, func(t *testing.T, c *cluster) {
 		for i := range 8 {
 			_, err := c.Write(t.Context(), "t", fmt.Sprint(i, strings.Repeat("k", stored/8)), nil)
 			c.must(err)
@@ -173,6 +176,24 @@ func TestDeletedKeysGiveTheirSpaceBack(t *testing.T) {
 		onDisk := logSize(n) + int(dirsize.Of(snapshots[0]))
 		if size := c.regionSize(); full < stored || size > stored/100 || onDisk > stored/16 {
 			t.Errorf("the size has gone from %d to %d bytes, and %d are on the disk", full, size, onDisk)
+		}
+	})
+}
+
+func TestQuietEngineKeepsNoLog(t *testing.T) {
+	k := func(c *cluster) func(context.Context, Config) error {
+		return func(ctx context.Context, cfg Config) error {
+			cfg.LogBytes = 4 * minShrinkBytes
+			cfg.MaxLogBytes = 0
+			return onDisk(c)(ctx, cfg)
+		}
+	}
+	simulateWith(t, k, 1, func(t *testing.T, c *cluster) {
+		c.count(6, make([]byte, minShrinkBytes/4))
+		full := logSize(c.nodes[0])
+		time.Sleep(3 * quietInterval)
+		if size := logSize(c.nodes[0]); full < minShrinkBytes || size > full/4 {
+			t.Errorf("the log has gone from %d to %d bytes", full, size)
 		}
 	})
 }

@@ -59,11 +59,7 @@ func (r *replica) receive(request *datanodepb.AppendRequest) (*datanodepb.Append
 	if resp.GetAck() == nil {
 		return resp, nil
 	}
-	replicated := request.GetCommittedSequence() // a leader of release 0.4.0 keeps nothing for others
-	if request.ReplicatedSequence != nil {
-		replicated = request.GetReplicatedSequence()
-	}
-	r.retention.replicatedSeq.Store(replicated)
+	r.noteReplicated(request)
 	return resp, r.adoptLeaderOutcomes(request, resp.GetAck().GetLogSequence())
 }
 

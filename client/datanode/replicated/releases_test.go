@@ -144,7 +144,9 @@ func (c *releaseCluster) runNode(ctx context.Context, cfg Config) error {
 	r := c.releases[cfg.ID-1]
 	cfg.Build = r.build
 	cfg.DataVersions = r.versions
-	cfg.SnapshotBytes, cfg.LogBytes = 0, 0 // the log keeps the writes of a test
+	cfg.SnapshotBytes = 0 // the log keeps the writes of a test
+	cfg.LogBytes = 0
+	cfg.MaxLogBytes = 0
 	switch c.kind {
 	case memoryKind:
 		return Run(ctx, cfg, r.newMachine)

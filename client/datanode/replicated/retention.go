@@ -3,11 +3,14 @@ package replicated
 import (
 	"fmt"
 	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/metasrv/metasrv/client/datanode"
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // saveRetryPause follows a failed checkpoint.
@@ -59,6 +62,17 @@ func (r *replica) keptForFollower(route *datanode.Route) uint64 {
 		return seq
 	}
 	return max(k.replicatedSeq.Load(), r.log.Start().Seq)
+}
+
+// noteReplicated takes up what the region leader keeps. Release 0.4.0 doesn't say, so the log is then
+// kept while any replica is out of sync.
+func (r *replica) noteReplicated(request *datanodepb.AppendRequest) {
+	lags := func(c *metasrvpb.ReplicaConfig) bool { return !c.GetInSync() }
+	if request.ReplicatedSequence != nil {
+		r.retention.replicatedSeq.Store(request.GetReplicatedSequence())
+	} else if !slices.ContainsFunc(r.s.node.State(r.info.Region).Config.GetReplicas(), lags) {
+		r.retention.replicatedSeq.Store(request.GetCommittedSequence())
+	}
 }
 
 // enterEpoch forgets the followers of earlier epochs, and reports whether epoch is the latest.

@@ -63,7 +63,7 @@ type storage struct {
 func (s *service) openStorage(folder *datanode.Folder, cfg Config) (*storage, error) {
 	disk := int64(cmp.Or(s.diskUsage(folder).Total, math.MaxInt64))
 	budget := newLogBudget(cfg, disk)
-	segmentBytes := min(maxSegmentBytes, budget.maxBytes/segmentsPerLimit, budget.syncBytes/4)
+	segmentBytes := min(maxSegmentBytes, budget.maxBytes/segmentsPerLimit, budget.engine.logBytes/4)
 	logs, err := sharedlog.Open(sharedlog.Config{
 		Dir: filepath.Join(folder.Path(), logDir), SegmentBytes: segmentBytes,
 		Logger: s.logger,
@@ -78,7 +78,7 @@ func (s *service) openStorage(folder *datanode.Folder, cfg Config) (*storage, er
 	s.metrics.damagedFiles.Add(float64(logs.Findings()))
 	st := &storage{folder: folder, logs: logs, logger: s.logger, budget: budget, segmentBytes: segmentBytes, replicas: map[sharedlog.ID]*replica{}}
 	st.diskUsage = func() datanode.DiskUsage { return s.diskUsage(folder) }
-	budget.markedAt = -logs.LiveBytes()
+	budget.engine.markedAt = -logs.LiveBytes()
 	budget.limit.Store(budget.maxBytes)
 	st.preparedLimit = min(maxPreparedLimit, disk/preparedLimitsPerDisk)
 	st.journal, err = outcomes.Open(outcomes.Config{

@@ -32,7 +32,7 @@ type Damage struct {
 // can't be read. Call it every few seconds, from one goroutine.
 func (s *Store) Compact() (damaged map[ID]Damage, err error) {
 	// The unused segments go first, because the disk may be too full for the moves.
-	if err := cmp.Or(s.endFullSegment(), s.deleteUnused()); err != nil {
+	if err := cmp.Or(s.endNewestSegment(), s.deleteUnused()); err != nil {
 		return nil, err
 	}
 	damaged = map[ID]Damage{}
@@ -45,14 +45,13 @@ func (s *Store) Compact() (damaged map[ID]Damage, err error) {
 	return damaged, nil
 }
 
-// endFullSegment begins a segment if the newest one is full, so that it can be deleted although no
-// write follows.
-func (s *Store) endFullSegment() error {
+// endNewestSegment begins a segment if the newest one is worth deleting, although no write follows.
+func (s *Store) endNewestSegment() error {
 	s.mu.Lock()
-	newest := s.segments[s.newest]
-	full := newest != nil && newest.size >= s.cfg.SegmentBytes && (newest.live == 0 || s.isUnderPressure())
+	f := s.segments[s.newest]
+	ends := f != nil && (f.live == 0 && f.size >= s.cfg.SegmentBytes/8 || f.size >= s.cfg.SegmentBytes && s.isUnderPressure())
 	s.mu.Unlock()
-	if !full {
+	if !ends {
 		return nil
 	}
 	return s.store(nil, nil)

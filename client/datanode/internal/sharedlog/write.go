@@ -120,8 +120,9 @@ func (s *Store) takeBatch() (batch []*write, records []*record, bytes int) {
 	return batch, records, bytes
 }
 
+// appendRecords only begins a segment if there are no records.
 func (s *Store) appendRecords(records []*record) error {
-	if !s.writer.usable() || s.writer.file.size >= s.cfg.SegmentBytes {
+	if len(records) == 0 || !s.writer.usable() || s.writer.file.size >= s.cfg.SegmentBytes {
 		if err := s.startSegment(); err != nil {
 			return err
 		}
