@@ -1,7 +1,10 @@
 package heartbeat
 
 import (
+	"cmp"
+	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -21,6 +24,21 @@ func (t *Tracker) BlockedReplicas(now time.Time) map[metasrv.NodeID]nodehealth.B
 		ns.Unlock()
 	}
 	maps.DeleteFunc(found, func(id metasrv.NodeID, _ nodehealth.BlockedReplicas) bool { return t.HasFailed(id, now) })
+	return found
+}
+
+// StrandedReplicas returns the replicas that can't leave a damaged storage engine, on the nodes
+// that have not failed. They are sorted by region.
+func (t *Tracker) StrandedReplicas(now time.Time) (found []DamagedReplica) {
+	for id, ns := range t.nodes.All {
+		ns.Lock()
+		for _, r := range ns.Reports.Stranded {
+			found = append(found, DamagedReplica{Node: id, Region: metasrv.RegionID(r.GetRegionId()), Cause: fmt.Sprintf("%.300s", r.GetCause())})
+		}
+		ns.Unlock()
+	}
+	found = slices.DeleteFunc(found, func(r DamagedReplica) bool { return t.HasFailed(r.Node, now) })
+	slices.SortFunc(found, func(a, b DamagedReplica) int { return cmp.Compare(a.Region, b.Region) })
 	return found
 }
 

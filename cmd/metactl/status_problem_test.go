@@ -37,6 +37,7 @@ func exampleProblems() map[string][]health.Problem {
 			health.ReplicasDamaged(slices.Repeat([]health.Damage{{Node: 1, Region: 1024 << 32, Cause: "wrong checksum"}}, 1000), false),
 		},
 		"LastCopiesDamaged": {health.LastCopiesDamaged([]health.Damage{{Node: 1, Region: 1024 << 32, Cause: "wrong checksum"}})},
+		"ReplicasStranded":  {health.ReplicasStranded([]health.Damage{{Node: 1, Region: 1024 << 32, Cause: "wrong checksum"}})},
 		"ReplicasDiffer": {
 			health.ReplicasDiffer([]health.Difference{{Region: 1024 << 32, Nodes: []metasrv.NodeID{1}, HasMajority: true}}, true),
 			health.ReplicasDiffer([]health.Difference{{Region: 1024 << 32, Nodes: []metasrv.NodeID{1, 2}}}, false),

@@ -66,6 +66,18 @@ func LastCopiesDamaged(all []Damage) Problem {
 		withList(len(all))
 }
 
+// ReplicasStranded describes last in-sync replicas that can't leave a damaged storage engine.
+func ReplicasStranded(all []Damage) Problem {
+	first := all[0]
+	return degraded("damaged_engine", "the storage engine of node %d is damaged, and the last in-sync replica of region %s can't be copied out of it: %s%s",
+		first.Node, first.Region, first.Cause, alsoAffected(all[1:], Damage.place)).
+		suchAs(nodeSubject(first.Node), regionSubject(first.Region)).
+		run(fmt.Sprintf("It serves the rows that it can read. Copy the data folder, fix the cause, and restart node %d. Then wait", first.Node),
+			cmdAwaitCatchUp).
+		inspect("If it stays damaged, start a node that has another replica, or save the readable rows and drop the table. To see the replicas",
+			"metactl region get "+first.Region.String())
+}
+
 // Difference names the replicas of a region whose states differ.
 type Difference struct {
 	Region metasrv.RegionID

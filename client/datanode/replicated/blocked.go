@@ -88,7 +88,7 @@ func (r *replica) checkNotBlocked() error {
 
 // reportProgram implements datanode.AgentConfig.ReportProgram.
 func (s *service) reportProgram() *metasrvpb.ProgramReport {
-	report := &metasrvpb.ProgramReport{StoredDataVersion: uint32(s.storage.dataVersion.Load())}
+	report := &metasrvpb.ProgramReport{StoredDataVersion: uint32(s.storage.dataVersion.Load()), Stranded: s.storage.strandedReplicas()}
 	for _, r := range s.storage.intact() {
 		if b := r.blocked.Load(); b != nil {
 			b.AddTo(report, r.info.Region, r.info.ID)

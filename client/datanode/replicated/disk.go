@@ -32,10 +32,10 @@ type diskBackend struct {
 	copy        diskCopy
 }
 
-func (b *diskBackend) dir(s slot) string { return b.r.path(fmt.Sprint("machine-", s)) }
+func (b *diskBackend) dir(s slot) string { return b.r.path(s.dirName()) }
 
 func (b *diskBackend) open(s slot) (*openMachine, error) {
-	if err := makeDir(b.dir(s)); err != nil {
+	if err := b.engine.set.makeMachineDir(b.dir(s)); err != nil {
 		return nil, err
 	}
 	info := MachineInfo{Name: machineName(b.r.id(), s), Dir: b.dir(s), Region: b.r.info.Region, Table: b.r.table.Load(), Units: b.r.info.Units}

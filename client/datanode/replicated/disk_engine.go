@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"sync/atomic"
-	"syscall"
 
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
@@ -27,6 +26,8 @@ const (
 // sharedEngine is the Engine of a node.
 type sharedEngine struct {
 	Engine
+	// set is the same as Engine.
+	set *engineSet
 	// syncing is held during a Sync. begun counts them, and succeeded is the last successful one.
 	syncing   *semaphore.Weighted
 	begun     atomic.Uint64
@@ -37,15 +38,12 @@ type sharedEngine struct {
 	stopNode func(error)
 }
 
-func openSharedEngine(dir string, open func(dir string) (Engine, error), stopNode func(error)) (*sharedEngine, error) {
-	if err := makeDir(dir); err != nil {
+func openSharedEngine(dataDir string, s *service) (*sharedEngine, error) {
+	set, err := openEngineSet(dataDir, s.openEngine, s.logger)
+	if err != nil {
 		return nil, err
 	}
-	engine, err := open(dir)
-	if err != nil {
-		return nil, fmt.Errorf("open the engine in %s (if it is damaged, start with an empty data folder, and the replicas are rebuilt): %w", dir, err)
-	}
-	return &sharedEngine{Engine: engine, syncing: semaphore.NewWeighted(1), stopNode: stopNode}, nil
+	return &sharedEngine{Engine: set, set: set, syncing: semaphore.NewWeighted(1), stopNode: s.fail}, nil
 }
 
 // makeDir durably creates a folder, unless it exists.
@@ -68,7 +66,7 @@ func (e *sharedEngine) sync() error {
 	}
 	number := e.begun.Add(1)
 	if err := e.Sync(); err != nil {
-		if err = fmt.Errorf("Engine.Sync: %w", err); !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) {
+		if err = fmt.Errorf("Engine.Sync: %w", err); !isOutOfSpace(err) {
 			e.failure = err
 			e.stopNode(err)
 		}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 
 	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
 )
@@ -21,6 +22,8 @@ const firstSlot slot = 1
 
 func (s slot) other() slot { return 3 - s }
 
+func (s slot) dirName() string { return fmt.Sprint("machine-", s) }
+
 func machineName(id sharedlog.ID, s slot) string {
 	return fmt.Sprintf("%d-%d-%d.%d", id.Region.Table(), id.Region.Number(), id.Replica, s)
 }
@@ -34,6 +37,8 @@ type openMachine struct {
 	cancel context.CancelCauseFunc
 	users  sync.RWMutex
 	closed bool
+	// failedMove is set if the machine can't leave its damaged engine.
+	failedMove atomic.Pointer[failedMove]
 }
 
 // acquire reports whether the caller may use the machine until release.

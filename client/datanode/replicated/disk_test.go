@@ -166,7 +166,7 @@ func TestFailedSyncIsNotRepeated(t *testing.T) {
 	n := newLocalNode(t, fileEngineProgram())
 	r := n.replica(1)
 	n.follow(r, 0, 1, 1, increments(1, 1)...)
-	n.storage.engine.Engine.(*fileEngine).node.faults.failOnce("Sync", syscall.EIO)
+	n.storage.engine.set.current().engine.(*fileEngine).node.faults.failOnce("Sync", syscall.EIO)
 	for range 2 {
 		if err := r.replaceLogByCheckpoint(); !errors.Is(err, syscall.EIO) || r.log.Start().Seq > 0 {
 			t.Errorf("got %v, and the log starts after %v", err, r.log.Start())
@@ -180,7 +180,7 @@ func TestCopyThatRefusesAnAppliedWriteStartsAgain(t *testing.T) {
 	fill := func() error { return target.Fill(t.Context(), []datanode.Replica{source}, hashKeys(t, 1)) }
 	n.must(fill())
 	n.follow(source, 0, 1, 1, increments(1, 1)...)
-	n.storage.engine.Engine.(*fileEngine).node.faults.failOnce("Apply", syscall.EIO)
+	n.storage.engine.set.current().engine.(*fileEngine).node.faults.failOnce("Apply", syscall.EIO)
 	if fill() == nil {
 		t.Error("the copy has succeeded without the write")
 	}

@@ -15,6 +15,13 @@ import (
 // the client retries on another one.
 var ErrEngineFailed = errors.New("the storage engine has failed")
 
+// ErrEngineDamaged says that the files of an engine are too damaged to open it. Wrap it around such
+// an error of RunEngine's open, but not around an error that may pass, such as a full disk.
+//
+// The datanode then starts with a new engine in another folder, and metasrv rebuilds the replicas.
+// The damaged folder is kept until all of them are replaced, and each start tries to open it again.
+var ErrEngineDamaged = errors.New("the storage engine is damaged")
+
 // Engine is a storage engine that keeps its own files, for RunEngine. Its machines may share one
 // database, or have one each. It must be safe for concurrent use. If it is an io.Closer, it is
 // closed after all machines.
@@ -28,6 +35,19 @@ type Engine interface {
 	// Drop deletes the data of a machine that is not open, if there is any. The kit deletes its
 	// Dir.
 	Drop(name string) error
+}
+
+// DamageChecker is an Engine that can be damaged as a whole while it is open, for example in a file
+// that its machines share.
+//
+// The kit then opens a new engine in another folder, which gets all new machines. It copies each
+// replica there, so reads of the damaged engine must either fail or be right. A replica that can't
+// be read is rebuilt, unless it is the last in-sync one. Once the damaged engine has no machines,
+// the kit closes it, and deletes its folder.
+type DamageChecker interface {
+	// Damage returns the damage that the engine has found since it was opened, or nil. It must not
+	// block.
+	Damage() error
 }
 
 // SplittableEngine is an Engine whose regions can be split and merged. Each write must read and
@@ -55,7 +75,7 @@ type MachineInfo struct {
 	// Units is for load that the sizes of requests don't show, such as CPU time.
 	Units *client.ReplicaCounter
 	// ReportDamage has the replica rebuilt, for damage that the engine finds in the background. It
-	// doesn't block.
+	// doesn't block. For damage that would outlast a Drop, see DamageChecker.
 	ReportDamage func(error)
 }
 

@@ -83,7 +83,7 @@ func (s *service) openStorage(folder *datanode.Folder, logBytes int64) (*storage
 		Path: filepath.Join(folder.Path(), journalFile), MinRewriteBytes: min(maxSegmentBytes, disk/segmentsPerDisk) / 2, Exists: logs.Has, Logger: s.logger,
 	})
 	if err == nil && s.openEngine != nil {
-		st.engine, err = openSharedEngine(filepath.Join(folder.Path(), engineDir), s.openEngine, s.fail)
+		st.engine, err = openSharedEngine(folder.Path(), s)
 	}
 	if err != nil {
 		return nil, errors.Join(err, logs.Close())
@@ -178,6 +178,8 @@ func (s *storage) maintain(ctx context.Context, work *sync.WaitGroup) {
 	if s.engine != nil {
 		jobs["sync the engine"] = s.shortenEngineLog
 		jobs["watch the free space"] = s.watchSpace
+		jobs["replace a damaged engine"] = s.engine.set.replaceIfDamaged
+		jobs["empty damaged engines"] = s.emptyDamagedEngines
 	}
 	for name, job := range jobs {
 		work.Go(func() { s.repeat(ctx, name, job) })

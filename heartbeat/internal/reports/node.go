@@ -28,6 +28,8 @@ type Node struct {
 	// Program is what the process runs, and Blocked has the replicas whose logs it can't apply.
 	Program nodehealth.Program
 	Blocked nodehealth.BlockedReplicas
+	// Stranded has the replicas that can't leave a damaged storage engine.
+	Stranded []*metasrvpb.StrandedReplica
 	// Fills has the FillReports of the latest heartbeat, by replica.
 	Fills map[metasrv.ReplicaID]*metasrvpb.FillReport
 	// SchemaErrors says why replicas can't store a schema.
@@ -52,6 +54,7 @@ func (n *Node) BeginProcess() {
 	n.Unlisted, n.Damaged, n.Fills = nil, nil, nil
 	n.Program = nodehealth.Program{}
 	n.Blocked = nil
+	n.Stranded = nil
 	n.clock, n.inventory = clockOffset{}, inventory{}
 }
 

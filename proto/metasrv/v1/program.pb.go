@@ -82,7 +82,9 @@ type ProgramReport struct {
 	// node's cohort rises to it.
 	StoredDataVersion uint32 `protobuf:"varint,1,opt,name=stored_data_version,json=storedDataVersion,proto3" json:"stored_data_version,omitempty"`
 	// All blocked replicas of the node.
-	Blocked       []*BlockedReplica `protobuf:"bytes,2,rep,name=blocked,proto3" json:"blocked,omitempty"`
+	Blocked []*BlockedReplica `protobuf:"bytes,2,rep,name=blocked,proto3" json:"blocked,omitempty"`
+	// Up to 64 replicas that can't leave a damaged storage engine.
+	Stranded      []*StrandedReplica `protobuf:"bytes,3,rep,name=stranded,proto3" json:"stranded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -131,6 +133,68 @@ func (x *ProgramReport) GetBlocked() []*BlockedReplica {
 	return nil
 }
 
+func (x *ProgramReport) GetStranded() []*StrandedReplica {
+	if x != nil {
+		return x.Stranded
+	}
+	return nil
+}
+
+// StrandedReplica is the last in-sync replica of its region, and can't be copied out of a damaged
+// storage engine. It serves the rows that it can read. metasrv only shows it to operators.
+type StrandedReplica struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	RegionId uint64                 `protobuf:"varint,1,opt,name=region_id,json=regionId,proto3" json:"region_id,omitempty"`
+	// Why the copy has failed (human-readable).
+	Cause         string `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StrandedReplica) Reset() {
+	*x = StrandedReplica{}
+	mi := &file_metasrv_v1_program_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StrandedReplica) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StrandedReplica) ProtoMessage() {}
+
+func (x *StrandedReplica) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_program_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StrandedReplica.ProtoReflect.Descriptor instead.
+func (*StrandedReplica) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_program_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *StrandedReplica) GetRegionId() uint64 {
+	if x != nil {
+		return x.RegionId
+	}
+	return 0
+}
+
+func (x *StrandedReplica) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
 // BlockedReplica is a replica whose files are intact, but whose program can't apply its log. It still
 // stores writes, and may be in sync, but it serves no request. metasrv neither elects nor rebuilds it.
 // In a shared store, it is a region that the program has failed to open for such a reason.
@@ -154,7 +218,7 @@ type BlockedReplica struct {
 
 func (x *BlockedReplica) Reset() {
 	*x = BlockedReplica{}
-	mi := &file_metasrv_v1_program_proto_msgTypes[2]
+	mi := &file_metasrv_v1_program_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -166,7 +230,7 @@ func (x *BlockedReplica) String() string {
 func (*BlockedReplica) ProtoMessage() {}
 
 func (x *BlockedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_program_proto_msgTypes[2]
+	mi := &file_metasrv_v1_program_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -179,7 +243,7 @@ func (x *BlockedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockedReplica.ProtoReflect.Descriptor instead.
 func (*BlockedReplica) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_program_proto_rawDescGZIP(), []int{2}
+	return file_metasrv_v1_program_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *BlockedReplica) GetRegionId() uint64 {
@@ -232,10 +296,14 @@ const file_metasrv_v1_program_proto_rawDesc = "" +
 	"metasrv.v1\"D\n" +
 	"\x10DataVersionRange\x12\x16\n" +
 	"\x06lowest\x18\x01 \x01(\rR\x06lowest\x12\x18\n" +
-	"\ahighest\x18\x02 \x01(\rR\ahighest\"u\n" +
+	"\ahighest\x18\x02 \x01(\rR\ahighest\"\xae\x01\n" +
 	"\rProgramReport\x12.\n" +
 	"\x13stored_data_version\x18\x01 \x01(\rR\x11storedDataVersion\x124\n" +
-	"\ablocked\x18\x02 \x03(\v2\x1a.metasrv.v1.BlockedReplicaR\ablocked\"\xdc\x01\n" +
+	"\ablocked\x18\x02 \x03(\v2\x1a.metasrv.v1.BlockedReplicaR\ablocked\x127\n" +
+	"\bstranded\x18\x03 \x03(\v2\x1b.metasrv.v1.StrandedReplicaR\bstranded\"D\n" +
+	"\x0fStrandedReplica\x12\x1b\n" +
+	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x14\n" +
+	"\x05cause\x18\x02 \x01(\tR\x05cause\"\xdc\x01\n" +
 	"\x0eBlockedReplica\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
@@ -257,19 +325,21 @@ func file_metasrv_v1_program_proto_rawDescGZIP() []byte {
 	return file_metasrv_v1_program_proto_rawDescData
 }
 
-var file_metasrv_v1_program_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_metasrv_v1_program_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_metasrv_v1_program_proto_goTypes = []any{
 	(*DataVersionRange)(nil), // 0: metasrv.v1.DataVersionRange
 	(*ProgramReport)(nil),    // 1: metasrv.v1.ProgramReport
-	(*BlockedReplica)(nil),   // 2: metasrv.v1.BlockedReplica
+	(*StrandedReplica)(nil),  // 2: metasrv.v1.StrandedReplica
+	(*BlockedReplica)(nil),   // 3: metasrv.v1.BlockedReplica
 }
 var file_metasrv_v1_program_proto_depIdxs = []int32{
-	2, // 0: metasrv.v1.ProgramReport.blocked:type_name -> metasrv.v1.BlockedReplica
-	1, // [1:1] is the sub-list for method output_type
-	1, // [1:1] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	3, // 0: metasrv.v1.ProgramReport.blocked:type_name -> metasrv.v1.BlockedReplica
+	2, // 1: metasrv.v1.ProgramReport.stranded:type_name -> metasrv.v1.StrandedReplica
+	2, // [2:2] is the sub-list for method output_type
+	2, // [2:2] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_program_proto_init() }
@@ -283,7 +353,7 @@ func file_metasrv_v1_program_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_program_proto_rawDesc), len(file_metasrv_v1_program_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   3,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -17,6 +17,9 @@ func damageProblems(v state.View, t *member.Term) (problems []health.Problem) {
 	if len(lastCopies) > 0 {
 		problems = append(problems, health.LastCopiesDamaged(toDamages(lastCopies)))
 	}
+	if stranded := t.Tracker.StrandedReplicas(time.Now()); len(stranded) > 0 {
+		problems = append(problems, health.ReplicasStranded(toDamages(stranded)))
+	}
 	if len(replaceable) > 0 {
 		problems = append(problems, health.ReplicasDamaged(toDamages(replaceable), repairs))
 	}
