@@ -50,9 +50,7 @@ func run(cfg replicated.Config) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if flag.NArg() == 1 && flag.Arg(0) == "serve" {
-		if os.Getenv("GOGC") == "" {
-			debug.SetGCPercent(300) // Pebble keeps most of its memory outside the heap, which is tiny
-		}
+		tuneCollector()
 		return replicated.RunEngine(ctx, cfg, openEngine)
 	}
 	if strings.Contains(flag.Arg(3), separator) {
@@ -63,6 +61,17 @@ func run(cfg replicated.Config) error {
 		return err
 	}
 	return errors.Join(request(ctx, db), db.Close())
+}
+
+// tuneCollector lets a small heap grow fast, and keeps large values from multiplying it. Pebble's
+// cache and memtables are outside the heap.
+func tuneCollector() {
+	if os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(300)
+	}
+	if os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(256 << 20)
+	}
 }
 
 func request(ctx context.Context, db *replicated.Client) (err error) {

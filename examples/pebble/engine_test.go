@@ -1,0 +1,224 @@
+package main
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/replicated"
+)
+
+// store is an engine in a temporary folder.
+type store struct {
+	*engine
+	t   *testing.T
+	dir string
+}
+
+func newStore(t *testing.T) *store {
+	s := &store{t: t, dir: t.TempDir()}
+	must(t, s.open())
+	t.Cleanup(s.close)
+	return s
+}
+
+func (s *store) open() (err error) {
+	s.engine, err = openEngine(s.dir)
+	return err
+}
+
+func (s *store) close() {
+	if s.engine != nil {
+		must(s.t, s.Close())
+		s.engine = nil
+	}
+}
+
+func (s *store) machine(name string) replicated.DiskMachine {
+	m, err := s.Open(replicated.MachineInfo{Name: name, Dir: s.t.TempDir()})
+	must(s.t, err)
+	_, _ = m.Applied() // the tests of damage read again
+	return m
+}
+
+// write gives some keys random values of a size, and syncs. The size 0 deletes them.
+func (s *store) write(m replicated.DiskMachine, keys, size int) {
+	for i := range keys {
+		value := make([]byte, size)
+		rand.Read(value[min(1, size):])
+		must(s.t, m.Apply(replicated.Batch{Position: datanode.Position{Epoch: 1, Seq: 1}, Writes: []replicated.Write{{Key: fmt.Sprint(i), Value: value}}}))
+	}
+	must(s.t, s.Sync())
+}
+
+func (s *store) files(pattern string) []string {
+	paths, err := filepath.Glob(filepath.Join(s.dir, pattern))
+	must(s.t, err)
+	return paths
+}
+
+func (s *store) wantAtMost(m replicated.DiskMachine, bytes int64) {
+	s.t.Helper()
+	size := int64(0)
+	for _, path := range s.files("*.sst") {
+		info, err := os.Stat(path)
+		must(s.t, err)
+		size += info.Size()
+	}
+	if size > bytes || int64(m.Size()) > bytes {
+		s.t.Errorf("the files have %d bytes, and the machine reports %d, want at most %d", size, m.Size(), bytes)
+	}
+}
+
+func countRows(m replicated.DiskMachine) (rows int, err error) {
+	snapshot, err := m.Snapshot()
+	if err != nil {
+		return 0, err
+	}
+	defer snapshot.Close()
+	err = snapshot.Scan("", "", func(string, []byte) bool {
+		rows++
+		return true
+	})
+	return rows, err
+}
+
+func TestGarbageGivesItsSpaceBack(t *testing.T) {
+	for name, c := range map[string]struct {
+		keys, size, nextSize int
+		restarts             bool
+	}{
+		"large values":    {keys: 4, size: 1 << 20},
+		"small values":    {keys: 10000, size: 100},
+		"overwrites":      {keys: 4, size: 1 << 20, nextSize: 10},
+		"after a restart": {keys: 4, size: 1 << 20, restarts: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newStore(t)
+				m := s.machine("a")
+				s.write(m, c.keys, c.size)
+				s.write(m, c.keys, c.nextSize)
+				if c.restarts {
+					s.close()
+					must(t, s.open())
+					m = s.machine("a")
+				}
+				time.Sleep(maxDelay + 2*time.Second)
+				s.wantAtMost(m, 10<<10)
+			})
+		})
+	}
+}
+
+// The dropped machine has a file of its own, and shares another one.
+func TestDropGivesTheSpaceBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStore(t)
+		kept := s.machine("a")
+		s.write(kept, 1, 10)
+		s.write(s.machine("b"), 20, 512<<10)
+		s.write(kept, 2, 10)
+		must(t, s.db.Compact(t.Context(), []byte("a"), []byte("c"), false))
+		must(t, errors.Join(s.Drop("b"), s.Sync()))
+		time.Sleep(2 * time.Second)
+		s.wantAtMost(kept, 10<<10)
+		if rows, err := countRows(kept); rows != 2 {
+			t.Errorf("the other machine has %d rows (%v)", rows, err)
+		}
+	})
+}
+
+func TestDropDoesNotWaitForSnapshots(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStore(t)
+		dropped := s.machine("b")
+		value := make([]byte, 1<<20)
+		rand.Read(value)
+		must(t, dropped.Load([]replicated.Row{{Key: "k", Value: value}}))
+		snapshot, err := s.machine("a").Snapshot()
+		must(t, err)
+		defer snapshot.Close()
+		must(t, errors.Join(s.Drop("b"), s.Sync()))
+		time.Sleep(2 * time.Second)
+		s.wantAtMost(dropped, 10<<10)
+	})
+}
+
+func TestScanGoesOnWithANewIterator(t *testing.T) {
+	s := newStore(t)
+	m := s.machine("a")
+	s.write(m, 10, 1<<20)
+	if rows, err := countRows(m); rows != 10 {
+		t.Errorf("got %d rows (%v)", rows, err)
+	}
+}
+
+// overwrite returns a damage of 64 bytes, at some thousandths of the way through a file.
+func overwrite(thousandths int) func(string) error {
+	return func(path string) error {
+		data, err := os.ReadFile(path)
+		if err != nil {
+			return err
+		}
+		at := (len(data) - 64) * thousandths / 1000
+		for i := range 64 {
+			data[at+i] ^= 0x5a
+		}
+		return os.WriteFile(path, data, 0o600)
+	}
+}
+
+// Each damage is reported, costs no other file, and leaves a machine in another file readable if
+// the engine opens.
+func TestDamageIsReported(t *testing.T) {
+	for name, c := range map[string]struct {
+		pattern string
+		damage  func(path string) error
+		opens   bool
+	}{
+		"data block":        {"*.sst", overwrite(500), true},
+		"footer":            {"*.sst", overwrite(1000), true},
+		"missing file":      {"*.sst", os.Remove, true},
+		"truncated file":    {"*.sst", func(path string) error { return os.Truncate(path, 1000) }, true},
+		"manifest":          {"MANIFEST-*", overwrite(300), false},
+		"empty manifest":    {"MANIFEST-*", func(path string) error { return os.Truncate(path, 0) }, false},
+		"missing manifest":  {"MANIFEST-*", os.Remove, false},
+		"missing marker":    {"marker.manifest.*", os.Remove, false},
+		"end of a manifest": {"MANIFEST-*", overwrite(1000), true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newStore(t)
+			s.write(s.machine("a"), 100, 1000)
+			s.write(s.machine("b"), 100, 1000)
+			s.write(s.machine("c"), 100, 1000)
+			s.write(s.machine("d"), 100, 1000)
+			s.close()
+			must(t, c.damage(s.files(c.pattern)[0]))
+			before := len(s.files("*.sst"))
+			err := s.open()
+			if c.opens {
+				must(t, err)
+				if rows, err := countRows(s.machine("b")); rows != 100 {
+					t.Errorf("the intact machine has %d rows (%v)", rows, err)
+				}
+				_, _ = countRows(s.machine("a"))
+				if s.Damage() == nil {
+					t.Error("the engine reports no damage")
+				}
+			} else if !errors.Is(err, replicated.ErrEngineDamaged) {
+				t.Errorf("the engine opens with %v", err)
+			}
+			s.close()
+			if after := len(s.files("*.sst")) + len(s.files("archive/*.sst")); after != before {
+				t.Errorf("%d of %d files are left", after, before)
+			}
+		})
+	}
+}

@@ -1,0 +1,155 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
+	"github.com/cockroachdb/pebble/v2/sstable"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/replicated"
+)
+
+// machine has the rows of one replica.
+type machine struct {
+	engine *engine
+	dir    string
+	keyspace
+	// garbageBytes is stored with the position, so that a restart doesn't forget it.
+	garbageBytes *atomic.Uint64
+}
+
+func (m machine) get(from pebble.Reader, key []byte) ([]byte, error) {
+	value, closer, err := from.Get(key)
+	if errors.Is(err, pebble.ErrNotFound) {
+		return nil, nil
+	} else if err != nil {
+		return nil, fmt.Errorf("%w: %w", replicated.ErrEngineFailed, m.engine.checkRead(err))
+	}
+	return bytes.Clone(value), closer.Close()
+}
+
+func (m machine) Applied() (p datanode.Position, err error) {
+	value, err := m.get(m.engine.db, m.position())
+	if value == nil {
+		return p, err
+	}
+	garbageBytes := m.Size() // release 0.4.0 has stored no count
+	if count, err := fmt.Sscan(string(value), &p.Epoch, &p.Seq, &garbageBytes); count < 2 {
+		return p, err
+	}
+	m.garbageBytes.CompareAndSwap(0, garbageBytes)
+	return p, nil
+}
+
+func (m machine) Apply(b replicated.Batch) (err error) {
+	batch := m.engine.db.NewIndexedBatch() // a compare-and-set must see the writes before it
+	for i := 0; i < len(b.Writes) && err == nil; i++ {
+		err = m.write(batch, &b.Writes[i])
+	}
+	if err == nil {
+		err = batch.Set(m.position(), fmt.Append(nil, b.Position.Epoch, b.Position.Seq, m.garbageBytes.Load()), nil)
+	}
+	if err == nil {
+		err = batch.Commit(pebble.NoSync)
+	}
+	return errors.Join(err, batch.Close())
+}
+
+// separator never occurs in text. A value of the form separator OLD separator NEW is a
+// compare-and-set. Any other value is stored, and an empty one deletes the key.
+const separator = "\xff"
+
+func (m machine) write(batch *pebble.Batch, w *replicated.Write) error {
+	key, value := m.row(w.Key), w.Value
+	if command, ok := bytes.CutPrefix(value, []byte(separator)); ok {
+		expected, next, complete := bytes.Cut(command, []byte(separator))
+		if current, err := m.get(batch, key); err != nil || !complete || !bytes.Equal(current, expected) {
+			w.Refusal = fmt.Errorf("the value is %.100q", current)
+			return err
+		}
+		value = next
+	}
+	if m.engine.Damage() == nil { // the read could be slow
+		m.garbageBytes.Add(m.engine.garbage.estimate(batch, key))
+	}
+	if len(value) == 0 {
+		return batch.Delete(key, nil)
+	}
+	return batch.Set(key, value, nil)
+}
+
+func (m machine) Query(read replicated.Read) ([]byte, error) {
+	return m.get(m.engine.db, m.row(read.Key))
+}
+
+// Load adds the rows as a finished file, which spares them the memtable and most compactions.
+func (m machine) Load(rows []replicated.Row) error {
+	path := filepath.Join(m.dir, "load.sst")
+	file, err := vfs.Default.Create(path, vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
+	}
+	table := sstable.NewWriter(objstorageprovider.NewFileWritable(file), sstable.WriterOptions{TableFormat: m.engine.db.TableFormat()})
+	for _, row := range rows {
+		err = cmp.Or(err, table.Set(m.row(row.Key), row.Value))
+	}
+	if err := errors.Join(err, table.Close()); err != nil {
+		return err
+	}
+	return m.engine.db.Ingest(context.Background(), []string{path})
+}
+
+func (m machine) Size() uint64 { return m.engine.size(m.keyspace) }
+
+func (m machine) Snapshot() (replicated.Snapshot, error) {
+	return snapshot{m.engine.db.NewSnapshot(), m.engine, m.keyspace}, nil
+}
+
+type snapshot struct {
+	*pebble.Snapshot
+	engine *engine
+	keyspace
+}
+
+func (s snapshot) Scan(start, end string, yield func(key string, value []byte) bool) (err error) {
+	bounds := &pebble.IterOptions{LowerBound: s.row(start), UpperBound: s.row(end)}
+	if end == "" {
+		bounds.UpperBound = s.end()
+	}
+	for bounds.LowerBound != nil && err == nil {
+		bounds.LowerBound, err = s.scanSome(bounds, yield)
+	}
+	return s.engine.checkRead(err)
+}
+
+// scanSome yields about 4 MiB, because an iterator keeps all memtables and files from being freed.
+// It returns where to go on, or nil.
+func (s snapshot) scanSome(bounds *pebble.IterOptions, yield func(key string, value []byte) bool) (next []byte, err error) {
+	rows, err := s.NewIter(bounds)
+	if err != nil {
+		return nil, err
+	}
+	prefix := len(s.row(""))
+	size := 0
+	for rows.First(); rows.Valid(); rows.Next() {
+		if size >= 4<<20 {
+			next = bytes.Clone(rows.Key())
+			break
+		}
+		value, err := rows.ValueAndErr()
+		if err != nil || !yield(string(rows.Key()[prefix:]), value) {
+			return nil, cmp.Or(err, rows.Close())
+		}
+		size += len(rows.Key()) + len(value)
+	}
+	return next, rows.Close()
+}
