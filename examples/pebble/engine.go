@@ -14,8 +14,9 @@ import (
 
 // engine keeps all regions of a node in one database.
 type engine struct {
-	db      *pebble.DB
-	garbage garbage
+	db        *pebble.DB
+	garbage   garbage
+	bulkSlots chan struct{}
 	// damage is the first damage that was found, or nil.
 	damage atomic.Pointer[error]
 	// stop ends the goroutine in background.
@@ -24,7 +25,7 @@ type engine struct {
 }
 
 func openEngine(dir string) (*engine, error) {
-	e := &engine{garbage: garbage{counters: map[keyspace]*atomic.Uint64{}}}
+	e := &engine{garbage: garbage{counters: map[keyspace]*atomic.Uint64{}}, bulkSlots: make(chan struct{}, 2)}
 	options := &pebble.Options{
 		FS:                          vfs.OnDiskFull(vfs.Default, func() { awaitSpace(dir) }),
 		DisableWAL:                  true, // the kit's log has each write until Sync

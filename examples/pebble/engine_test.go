@@ -158,6 +158,17 @@ func TestScanGoesOnWithANewIterator(t *testing.T) {
 	if rows, err := countRows(m); rows != 10 {
 		t.Errorf("got %d rows (%v)", rows, err)
 	}
+	snapshot, err := m.Snapshot()
+	must(t, err)
+	defer snapshot.Close()
+	var keys string
+	must(t, snapshot.Scan("3", "5\x00", func(key string, _ []byte) bool {
+		keys += key
+		return true
+	}))
+	if keys != "345" {
+		t.Errorf("got the keys %s", keys)
+	}
 }
 
 // overwrite returns a damage of 64 bytes, at some thousandths of the way through a file.

@@ -2,17 +2,11 @@ package main
 
 import (
 	"bytes"
-	"cmp"
-	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
-	"github.com/cockroachdb/pebble/v2/sstable"
-	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/replicated"
@@ -91,65 +85,4 @@ func (m machine) Query(read replicated.Read) ([]byte, error) {
 	return m.get(m.engine.db, m.row(read.Key))
 }
 
-// Load adds the rows as a finished file, which spares them the memtable and most compactions.
-func (m machine) Load(rows []replicated.Row) error {
-	path := filepath.Join(m.dir, "load.sst")
-	file, err := vfs.Default.Create(path, vfs.WriteCategoryUnspecified)
-	if err != nil {
-		return err
-	}
-	table := sstable.NewWriter(objstorageprovider.NewFileWritable(file), sstable.WriterOptions{TableFormat: m.engine.db.TableFormat()})
-	for _, row := range rows {
-		err = cmp.Or(err, table.Set(m.row(row.Key), row.Value))
-	}
-	if err := errors.Join(err, table.Close()); err != nil {
-		return err
-	}
-	return m.engine.db.Ingest(context.Background(), []string{path})
-}
-
 func (m machine) Size() uint64 { return m.engine.size(m.keyspace) }
-
-func (m machine) Snapshot() (replicated.Snapshot, error) {
-	return snapshot{m.engine.db.NewSnapshot(), m.engine, m.keyspace}, nil
-}
-
-type snapshot struct {
-	*pebble.Snapshot
-	engine *engine
-	keyspace
-}
-
-func (s snapshot) Scan(start, end string, yield func(key string, value []byte) bool) (err error) {
-	bounds := &pebble.IterOptions{LowerBound: s.row(start), UpperBound: s.row(end)}
-	if end == "" {
-		bounds.UpperBound = s.end()
-	}
-	for bounds.LowerBound != nil && err == nil {
-		bounds.LowerBound, err = s.scanSome(bounds, yield)
-	}
-	return s.engine.checkRead(err)
-}
-
-// scanSome yields about 4 MiB, because an iterator keeps all memtables and files from being freed.
-// It returns where to go on, or nil.
-func (s snapshot) scanSome(bounds *pebble.IterOptions, yield func(key string, value []byte) bool) (next []byte, err error) {
-	rows, err := s.NewIter(bounds)
-	if err != nil {
-		return nil, err
-	}
-	prefix := len(s.row(""))
-	size := 0
-	for rows.First(); rows.Valid(); rows.Next() {
-		if size >= 4<<20 {
-			next = bytes.Clone(rows.Key())
-			break
-		}
-		value, err := rows.ValueAndErr()
-		if err != nil || !yield(string(rows.Key()[prefix:]), value) {
-			return nil, cmp.Or(err, rows.Close())
-		}
-		size += len(rows.Key()) + len(value)
-	}
-	return next, rows.Close()
-}
