@@ -76,13 +76,13 @@ func describe(file pebble.DataCorruptionInfo) error {
 func (e *engine) openChecked(dir string, options *pebble.Options) error {
 	options.EventListener = e.listener()
 	err := checkManifest(dir)
-	switch {
-	case errors.Is(err, errManifestTail): // it may be the harmless result of a power failure
-		e.noteDamage(err)
-		options.Cleaner = pebble.ArchiveCleaner{}
+	if errors.Is(err, errManifestTail) { // it may be the harmless result of a power failure
+		slog.Warn("files that the manifest doesn't list are moved to the folder archive", "dir", dir, "error", err)
+		err = archiveUnlisted(dir, options.Clone())
+	}
+	if err == nil {
 		e.db, err = pebble.Open(dir, options)
-	case err == nil:
-		if e.db, err = pebble.Open(dir, options); isDamage(err) {
+		if isDamage(err) {
 			e.noteDamage(err)
 			options.DisableConsistencyCheck = true
 			e.db, err = pebble.Open(dir, options)
@@ -92,6 +92,16 @@ func (e *engine) openChecked(dir string, options *pebble.Options) error {
 		return fmt.Errorf("%w: %w", replicated.ErrEngineDamaged, err)
 	}
 	return err
+}
+
+func archiveUnlisted(dir string, options *pebble.Options) error {
+	options.Cleaner = pebble.ArchiveCleaner{}
+	options.DisableAutomaticCompactions = true
+	db, err := pebble.Open(dir, options)
+	if err != nil {
+		return err
+	}
+	return db.Close()
 }
 
 // isDamage reports whether an error at the start is due to the contents of the folder. Other errors

@@ -194,22 +194,20 @@ func TestDamageIsReported(t *testing.T) {
 		damage  func(path string) error
 		opens   bool
 	}{
-		"data block":        {"*.sst", overwrite(500), true},
-		"footer":            {"*.sst", overwrite(1000), true},
-		"missing file":      {"*.sst", os.Remove, true},
-		"truncated file":    {"*.sst", func(path string) error { return os.Truncate(path, 1000) }, true},
-		"manifest":          {"MANIFEST-*", overwrite(300), false},
-		"empty manifest":    {"MANIFEST-*", func(path string) error { return os.Truncate(path, 0) }, false},
-		"missing manifest":  {"MANIFEST-*", os.Remove, false},
-		"missing marker":    {"marker.manifest.*", os.Remove, false},
-		"end of a manifest": {"MANIFEST-*", overwrite(1000), true},
+		"data block":       {"*.sst", overwrite(500), true},
+		"footer":           {"*.sst", overwrite(1000), true},
+		"missing file":     {"*.sst", os.Remove, true},
+		"truncated file":   {"*.sst", func(path string) error { return os.Truncate(path, 1000) }, true},
+		"manifest":         {"MANIFEST-*", overwrite(300), false},
+		"empty manifest":   {"MANIFEST-*", func(path string) error { return os.Truncate(path, 0) }, false},
+		"missing manifest": {"MANIFEST-*", os.Remove, false},
+		"missing marker":   {"marker.manifest.*", os.Remove, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newStore(t)
 			s.write(s.machine("a"), 100, 1000)
 			s.write(s.machine("b"), 100, 1000)
 			s.write(s.machine("c"), 100, 1000)
-			s.write(s.machine("d"), 100, 1000)
 			s.close()
 			must(t, c.damage(s.files(c.pattern)[0]))
 			before := len(s.files("*.sst"))
@@ -227,9 +225,23 @@ func TestDamageIsReported(t *testing.T) {
 				t.Errorf("the engine opens with %v", err)
 			}
 			s.close()
-			if after := len(s.files("*.sst")) + len(s.files("archive/*.sst")); after != before {
+			if after := len(s.files("*.sst")); after != before {
 				t.Errorf("%d of %d files are left", after, before)
 			}
 		})
+	}
+}
+
+func TestBadEndOfTheManifestCostsNoFile(t *testing.T) {
+	s := newStore(t)
+	for _, name := range []string{"a", "b", "c"} {
+		s.write(s.machine(name), 1, 1000)
+	}
+	s.close()
+	must(t, overwrite(1000)(s.files("MANIFEST-*")[0]))
+	must(t, s.open())
+	must(t, s.Damage())
+	if listed, archived := s.files("*.sst"), s.files("archive/*.sst"); len(archived) == 0 || len(listed)+len(archived) != 3 {
+		t.Errorf("the folder has %q and %q", listed, archived)
 	}
 }

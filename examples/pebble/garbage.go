@@ -106,7 +106,7 @@ func (e *engine) reclaimSpace(ctx context.Context) {
 			err = cmp.Or(err, e.compact(ctx, k, due[k]))
 		}
 		if err != nil && ctx.Err() == nil {
-			slog.Warn("a compaction has failed, so some disk space is not freed yet", "error", e.checkRead(err))
+			slog.Warn("a compaction has failed, so some disk space is not freed yet", "error", err)
 			pause(ctx, maxDelay)
 		}
 		compactedAt = time.Now()
@@ -122,10 +122,11 @@ func (e *engine) compact(ctx context.Context, k keyspace, counter *atomic.Uint64
 		err = e.db.Compact(ctx, bounds[i-1], bounds[i], false)
 		pause(ctx, time.Since(began))
 	}
-	if err == nil {
-		counter.Add(-freed)
+	if e.checkRead(err) != nil && e.Damage() == nil {
+		return err
 	}
-	return err
+	counter.Add(-freed) // after damage, another attempt would fail too
+	return nil
 }
 
 // pieces returns the bounds that divide a keyspace, by the files of the lowest level.

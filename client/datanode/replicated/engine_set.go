@@ -104,7 +104,7 @@ func (s *engineSet) openAll() error {
 			}
 		}
 	}
-	if err := s.replaceIfDamaged(); err != nil {
+	if err := s.replaceIfDamaged(); err != nil && s.current().engine == nil { // otherwise a job repeats it
 		return err
 	}
 	return s.tidyFolders()
