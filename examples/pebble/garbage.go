@@ -23,15 +23,15 @@ const (
 	maxDelay    = 15 * time.Second
 	// One compaction rewrites about pieceBytes, so it needs little free space.
 	pieceBytes = 16 << 20
-	// lookupsPerSecond limits the reads that measure the garbage.
-	lookupsPerSecond = 500
+	// The first exactWrites of a second are measured, then every second one of as many, and so on.
+	exactWrites = 50
 )
 
 // garbage counts the bytes of deleted and overwritten rows. Pebble frees them only in compactions,
 // and may begin none without further writes.
 type garbage struct {
-	// writes counts the writes of this second. One in skip+1 is measured.
-	writes, skip atomic.Uint64
+	// puts and deletes count the writes of this second, so that many puts don't hide a few deletes.
+	puts, deletes atomic.Uint64
 
 	mu       sync.Mutex
 	counters map[keyspace]*atomic.Uint64
@@ -54,9 +54,12 @@ func (g *garbage) drop(k keyspace) {
 }
 
 // estimate returns the garbage that a write to key makes. Under load, it measures only a sample.
-func (g *garbage) estimate(from pebble.Reader, key []byte) uint64 {
-	g.writes.Add(1)
-	weight := g.skip.Load() + 1
+func (g *garbage) estimate(from pebble.Reader, key []byte, isDelete bool) uint64 {
+	writes := &g.puts
+	if isDelete {
+		writes = &g.deletes
+	}
+	weight := 1 + writes.Add(1)/exactWrites
 	if rand.N(weight) > 0 {
 		return 0
 	}
@@ -92,11 +95,10 @@ func (g *garbage) due(size func(keyspace) uint64) (due map[keyspace]*atomic.Uint
 
 // reclaimSpace compacts the keyspaces with much garbage, until ctx is done.
 func (e *engine) reclaimSpace(ctx context.Context) {
-	sampledAt := time.Now()
 	compactedAt := time.Now()
 	for pause(ctx, time.Second) {
-		e.garbage.skip.Store(e.garbage.writes.Swap(0) / uint64(time.Since(sampledAt).Seconds()*lookupsPerSecond))
-		sampledAt = time.Now()
+		e.garbage.puts.Store(0)
+		e.garbage.deletes.Store(0)
 		due, total := e.garbage.due(e.size)
 		if total == 0 || total < urgentBytes && time.Since(compactedAt) < maxDelay {
 			continue

@@ -73,7 +73,7 @@ func (m machine) write(batch *pebble.Batch, w *replicated.Write) error {
 		value = next
 	}
 	if m.engine.Damage() == nil { // the read could be slow
-		m.garbageBytes.Add(m.engine.garbage.estimate(batch, key))
+		m.garbageBytes.Add(m.engine.garbage.estimate(batch, key, len(value) == 0))
 	}
 	if len(value) == 0 {
 		return batch.Delete(key, nil)
