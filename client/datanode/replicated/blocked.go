@@ -108,7 +108,7 @@ func (r *replica) checkNotBlocked() error {
 
 // reportProgram implements datanode.AgentConfig.ReportProgram.
 func (s *service) reportProgram() *metasrvpb.ProgramReport {
-	report := &metasrvpb.ProgramReport{StoredDataVersion: uint32(s.storage.dataVersion.Load())}
+	report := &metasrvpb.ProgramReport{StoredDataVersion: uint32(s.storage.dataVersion.Load()), Stranded: s.storage.strandedReplicas()}
 	replicas := s.storage.intact()
 	report.Copies = s.reportCopies(replicas)
 	for _, r := range replicas {

@@ -85,7 +85,7 @@ func (s *service) openStorage(folder *datanode.Folder, cfg Config) (*storage, er
 		Path: filepath.Join(folder.Path(), journalFile), MinRewriteBytes: min(maxJournalGrowth, disk/journalGrowthsPerDisk), Exists: logs.Has, Logger: s.logger,
 	})
 	if err == nil && s.openEngine != nil {
-		st.engine, err = openSharedEngine(filepath.Join(folder.Path(), engineDir), s.openEngine, s.fail)
+		st.engine, err = openSharedEngine(folder.Path(), s)
 	}
 	if err != nil {
 		return nil, errors.Join(err, logs.Close())
@@ -177,6 +177,8 @@ func (s *storage) maintain(ctx context.Context, work *sync.WaitGroup) {
 	jobs := map[string]func() error{"upkeep": upkeep, "delete dropped replicas": s.dropOrphans, "record outcomes": s.maintainJournal}
 	if s.engine != nil {
 		jobs["watch the free space"] = s.watchSpace
+		jobs["replace a damaged engine"] = s.engine.set.replaceIfDamaged
+		jobs["empty damaged engines"] = s.emptyDamagedEngines
 	} else {
 		work.Go(func() { s.shrinkStates(ctx) })
 	}

@@ -30,6 +30,8 @@ type Node struct {
 	Blocked nodehealth.BlockedReplicas
 	// Copies is nil unless copies to the node run, wait or fail.
 	Copies *nodehealth.Copies
+	// Stranded has the replicas that can't leave a damaged storage engine.
+	Stranded []*metasrvpb.StrandedReplica
 	// Fills has the FillReports of the latest heartbeat, by replica.
 	Fills map[metasrv.ReplicaID]*metasrvpb.FillReport
 	// SchemaErrors says why replicas can't store a schema.
@@ -55,6 +57,7 @@ func (n *Node) BeginProcess() {
 	n.Program = nodehealth.Program{}
 	n.Blocked = nil
 	n.Copies = nil
+	n.Stranded = nil
 	n.clock, n.inventory = clockOffset{}, inventory{}
 }
 

@@ -140,7 +140,11 @@ type ProgramReport struct {
 	// All blocked replicas of the node.
 	Blocked []*BlockedReplica `protobuf:"bytes,2,rep,name=blocked,proto3" json:"blocked,omitempty"`
 	// The snapshots that the node's replicas wait for.
-	Copies        *CopyReport `protobuf:"bytes,3,opt,name=copies,proto3" json:"copies,omitempty"`
+	Copies *CopyReport `protobuf:"bytes,3,opt,name=copies,proto3" json:"copies,omitempty"`
+	// Up to 64 replicas that can't leave a damaged storage engine.
+	Stranded []*StrandedReplica `protobuf:"bytes,4,rep,name=stranded,proto3" json:"stranded,omitempty"`
+	// Why writes have recently found no room in the node's log (human-readable), or empty.
+	FullLog       string `protobuf:"bytes,5,opt,name=full_log,json=fullLog,proto3" json:"full_log,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -194,6 +198,20 @@ func (x *ProgramReport) GetCopies() *CopyReport {
 		return x.Copies
 	}
 	return nil
+}
+
+func (x *ProgramReport) GetStranded() []*StrandedReplica {
+	if x != nil {
+		return x.Stranded
+	}
+	return nil
+}
+
+func (x *ProgramReport) GetFullLog() string {
+	if x != nil {
+		return x.FullLog
+	}
+	return ""
 }
 
 // CopyReport describes a datanode's queue of incoming copies.
@@ -351,6 +369,61 @@ func (x *FailedCopy) GetFitsInPlace() bool {
 	return false
 }
 
+// StrandedReplica is the last in-sync replica of its region, and can't be copied out of a damaged
+// storage engine. It serves the rows that it can read. metasrv only shows it to operators.
+type StrandedReplica struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	RegionId uint64                 `protobuf:"varint,1,opt,name=region_id,json=regionId,proto3" json:"region_id,omitempty"`
+	// Why the copy has failed (human-readable).
+	Cause         string `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StrandedReplica) Reset() {
+	*x = StrandedReplica{}
+	mi := &file_metasrv_v1_program_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StrandedReplica) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StrandedReplica) ProtoMessage() {}
+
+func (x *StrandedReplica) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_program_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StrandedReplica.ProtoReflect.Descriptor instead.
+func (*StrandedReplica) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_program_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *StrandedReplica) GetRegionId() uint64 {
+	if x != nil {
+		return x.RegionId
+	}
+	return 0
+}
+
+func (x *StrandedReplica) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
 // BlockedReplica is a replica whose files are intact, but whose program can't apply its log. It still
 // stores writes, and may be in sync, but it serves no request. metasrv neither elects nor rebuilds it.
 // In a shared store, it is a region that the program has failed to open for such a reason.
@@ -374,7 +447,7 @@ type BlockedReplica struct {
 
 func (x *BlockedReplica) Reset() {
 	*x = BlockedReplica{}
-	mi := &file_metasrv_v1_program_proto_msgTypes[4]
+	mi := &file_metasrv_v1_program_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -386,7 +459,7 @@ func (x *BlockedReplica) String() string {
 func (*BlockedReplica) ProtoMessage() {}
 
 func (x *BlockedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_program_proto_msgTypes[4]
+	mi := &file_metasrv_v1_program_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -399,7 +472,7 @@ func (x *BlockedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockedReplica.ProtoReflect.Descriptor instead.
 func (*BlockedReplica) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_program_proto_rawDescGZIP(), []int{4}
+	return file_metasrv_v1_program_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *BlockedReplica) GetRegionId() uint64 {
@@ -452,11 +525,13 @@ const file_metasrv_v1_program_proto_rawDesc = "" +
 	"metasrv.v1\"D\n" +
 	"\x10DataVersionRange\x12\x16\n" +
 	"\x06lowest\x18\x01 \x01(\rR\x06lowest\x12\x18\n" +
-	"\ahighest\x18\x02 \x01(\rR\ahighest\"\xa5\x01\n" +
+	"\ahighest\x18\x02 \x01(\rR\ahighest\"\xf9\x01\n" +
 	"\rProgramReport\x12.\n" +
 	"\x13stored_data_version\x18\x01 \x01(\rR\x11storedDataVersion\x124\n" +
 	"\ablocked\x18\x02 \x03(\v2\x1a.metasrv.v1.BlockedReplicaR\ablocked\x12.\n" +
-	"\x06copies\x18\x03 \x01(\v2\x16.metasrv.v1.CopyReportR\x06copies\"\x8b\x01\n" +
+	"\x06copies\x18\x03 \x01(\v2\x16.metasrv.v1.CopyReportR\x06copies\x127\n" +
+	"\bstranded\x18\x04 \x03(\v2\x1b.metasrv.v1.StrandedReplicaR\bstranded\x12\x19\n" +
+	"\bfull_log\x18\x05 \x01(\tR\afullLog\"\x8b\x01\n" +
 	"\n" +
 	"CopyReport\x12,\n" +
 	"\x12queued_replica_ids\x18\x01 \x03(\x04R\x10queuedReplicaIds\x12\x1f\n" +
@@ -477,7 +552,10 @@ const file_metasrv_v1_program_proto_rawDesc = "" +
 	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rCAUSE_NO_ROOM\x10\x01\x12\x17\n" +
 	"\x13CAUSE_NOT_INSTALLED\x10\x02\x12\x11\n" +
-	"\rCAUSE_OVERRUN\x10\x03\"\xdc\x01\n" +
+	"\rCAUSE_OVERRUN\x10\x03\"D\n" +
+	"\x0fStrandedReplica\x12\x1b\n" +
+	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x14\n" +
+	"\x05cause\x18\x02 \x01(\tR\x05cause\"\xdc\x01\n" +
 	"\x0eBlockedReplica\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
@@ -500,25 +578,27 @@ func file_metasrv_v1_program_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_v1_program_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_metasrv_v1_program_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_metasrv_v1_program_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_metasrv_v1_program_proto_goTypes = []any{
 	(FailedCopy_Cause)(0),    // 0: metasrv.v1.FailedCopy.Cause
 	(*DataVersionRange)(nil), // 1: metasrv.v1.DataVersionRange
 	(*ProgramReport)(nil),    // 2: metasrv.v1.ProgramReport
 	(*CopyReport)(nil),       // 3: metasrv.v1.CopyReport
 	(*FailedCopy)(nil),       // 4: metasrv.v1.FailedCopy
-	(*BlockedReplica)(nil),   // 5: metasrv.v1.BlockedReplica
+	(*StrandedReplica)(nil),  // 5: metasrv.v1.StrandedReplica
+	(*BlockedReplica)(nil),   // 6: metasrv.v1.BlockedReplica
 }
 var file_metasrv_v1_program_proto_depIdxs = []int32{
-	5, // 0: metasrv.v1.ProgramReport.blocked:type_name -> metasrv.v1.BlockedReplica
+	6, // 0: metasrv.v1.ProgramReport.blocked:type_name -> metasrv.v1.BlockedReplica
 	3, // 1: metasrv.v1.ProgramReport.copies:type_name -> metasrv.v1.CopyReport
-	4, // 2: metasrv.v1.CopyReport.failed:type_name -> metasrv.v1.FailedCopy
-	0, // 3: metasrv.v1.FailedCopy.cause:type_name -> metasrv.v1.FailedCopy.Cause
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	5, // 2: metasrv.v1.ProgramReport.stranded:type_name -> metasrv.v1.StrandedReplica
+	4, // 3: metasrv.v1.CopyReport.failed:type_name -> metasrv.v1.FailedCopy
+	0, // 4: metasrv.v1.FailedCopy.cause:type_name -> metasrv.v1.FailedCopy.Cause
+	5, // [5:5] is the sub-list for method output_type
+	5, // [5:5] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_program_proto_init() }
@@ -532,7 +612,7 @@ func file_metasrv_v1_program_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_program_proto_rawDesc), len(file_metasrv_v1_program_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
