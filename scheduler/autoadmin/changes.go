@@ -1,6 +1,7 @@
 package autoadmin
 
 import (
+	"maps"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -66,23 +67,32 @@ func isFutureTimestamp(unixMs int64, now time.Time) bool {
 }
 
 // recordChangeTimes records the completion times of all successful region procedures for cooldowns,
-// including manual moves and repairs.
+// including manual moves and repairs. It forgets the tables whose cooldowns are over.
 func (l *Loop) recordChangeTimes(m *roundState) error {
 	for id, last := range l.lastChanges {
 		if isFutureTimestamp(last.leaderChangedAt.UnixMilli(), m.now) {
 			delete(l.lastChanges, id)
 		}
 	}
+	maps.DeleteFunc(l.repartitionedAt, func(_ metasrv.TableID, at time.Time) bool { return m.now.Sub(at) > mergeRest })
 	for r, err := range procedure.Ended(m.view) {
 		if err != nil {
 			return err
 		}
-		if rep := r.Spec.Repartition; rep != nil && r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_DONE {
-			l.recordRepartition(m.now, metasrv.TableID(rep.TableId), r.EndedWallMs)
-		}
-		if r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_DONE && r.Spec.RegionId != 0 {
-			l.lastChanges.add(m.now, r.Spec.RegionId, procedureChangeKind(r.Spec), r.EndedWallMs)
-		}
+		l.recordProcedure(m.now, r)
 	}
 	return nil
+}
+
+// recordProcedure starts the cooldowns of a procedure that has ended. A region that was replaced
+// needs none.
+func (b *balancer) recordProcedure(now time.Time, r *storagepb.ProcedureRecord) {
+	if r.State != metasrvpb.ProcedureState_PROCEDURE_STATE_DONE {
+		return
+	}
+	if rep := r.Spec.Repartition; rep != nil {
+		b.recordRepartition(now, metasrv.TableID(rep.TableId), r.EndedWallMs)
+	} else if r.Spec.RegionId != 0 {
+		b.lastChanges.add(now, r.Spec.RegionId, procedureChangeKind(r.Spec), r.EndedWallMs)
+	}
 }

@@ -2,7 +2,6 @@ package autoadmin
 
 import (
 	"fmt"
-	"maps"
 	"math"
 	"time"
 
@@ -32,7 +31,6 @@ type mergeAdviser struct {
 
 // adviseMerges returns PROPOSED merges, at most one for each table.
 func (b *balancer) adviseMerges(m *roundState, c *clusterModel, lim *admissionLimits, loadHistory history.Snapshot) (advice []*metasrvpb.Decision, err error) {
-	maps.DeleteFunc(b.repartitionedAt, func(_ metasrv.TableID, at time.Time) bool { return m.now.Sub(at) > mergeRest })
 	a, busy, open := mergeAdviser{m, c, lim, loadHistory, math.Inf(1)}, m.repartitionedTables(), 0
 	for _, n := range m.nodes {
 		if n.Live {
@@ -45,7 +43,8 @@ func (b *balancer) adviseMerges(m *roundState, c *clusterModel, lim *admissionLi
 		}
 	}
 	for _, t := range c.tables {
-		if _, rests := b.repartitionedAt[t.id]; rests || busy[t.id] || t.index.IsSequential() || t.index.Len() < 2 || open+len(advice) >= maxSplitAdvice {
+		rests := m.now.Sub(b.repartitionedAt[t.id]) <= mergeRest
+		if rests || busy[t.id] || t.index.IsSequential() || t.index.Len() < 2 || open+len(advice) >= maxSplitAdvice {
 			continue
 		}
 		route, err := router.Route(m.view, t.id)
