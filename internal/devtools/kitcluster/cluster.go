@@ -1,5 +1,5 @@
-// Package kitcluster runs a database on package replicated as local processes: one metasrv member
-// and three datanodes, with one table. The tests of kithistory and make bench-kit use it.
+// Package kitcluster runs a database on package replicated as local processes: metasrv and three
+// datanodes, with one table. The tests of kithistory and make bench-kit use it.
 package kitcluster
 
 import (
@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -40,8 +41,12 @@ type Config struct {
 	Released map[int]string
 	// ReleasedMetasrv is a program of an earlier release to run instead of Metasrv, or empty.
 	ReleasedMetasrv string
-	// MetasrvFlags are further flags of metasrv dev.
+	// MetasrvFlags are further flags of the members.
 	MetasrvFlags []string
+	// ThreeMembers starts Members in place of Member, which runs metasrv dev.
+	ThreeMembers bool
+	// WithMetrics gives each datanode the flag -metrics, for NodeMetrics.
+	WithMetrics bool
 	// Store is the location of a shared store, or empty. With one, each region has one replica.
 	Store string
 	// NodeFlags are further flags of all datanodes.
@@ -60,7 +65,8 @@ type Config struct {
 // NodeDir returns the parent of the data folder of a datanode. It may be a mount point.
 func (c Config) NodeDir(node int) string { return filepath.Join(c.Dir, nodeName(node)) }
 
-func (c Config) dataDir(node int) string { return filepath.Join(c.NodeDir(node), "data") }
+// DataDir returns the data folder of a datanode.
+func (c Config) DataDir(node int) string { return filepath.Join(c.NodeDir(node), "data") }
 
 func (c Config) replicas() int {
 	if c.Store != "" {
@@ -74,11 +80,13 @@ func nodeName(node int) string { return fmt.Sprint("datanode-", node+1) }
 // Cluster is a running database. Its methods take the index of a datanode, which is its id minus 1.
 type Cluster struct {
 	Config
-	Member *proc.Process
-	Nodes  [Size]*proc.Process
-	Client *replicated.Client
+	Member  *proc.Process
+	Members []*Member
+	Nodes   [Size]*proc.Process
+	Client  *replicated.Client
 
 	grpcAddr, httpAddr string
+	metricsAddrs       []string
 	// A datanode listens at its listenAddr, and others dial its nodeAddr.
 	listenAddrs, nodeAddrs []string
 	// started has the last start of each datanode.
@@ -100,6 +108,16 @@ func Start(ctx context.Context, cfg Config) (*Cluster, error) {
 			}
 		}
 	}
+	if cfg.WithMetrics {
+		if c.metricsAddrs, err = ports.ReserveAddrs(Size); err != nil {
+			return nil, err
+		}
+	}
+	if cfg.ThreeMembers {
+		if c.Members, err = newMembers(cfg.Dir); err != nil {
+			return nil, err
+		}
+	}
 	if c.Client, err = c.NewClient(); err != nil {
 		return nil, err
 	}
@@ -111,7 +129,7 @@ func Start(ctx context.Context, cfg Config) (*Cluster, error) {
 }
 
 func (c *Cluster) start(ctx context.Context) error {
-	err := c.StartMember()
+	err := c.startMembers()
 	for node := range Size {
 		err = errors.Join(err, c.StartNode(node))
 	}
@@ -146,7 +164,7 @@ func (c *Cluster) createTable(ctx context.Context) error {
 
 // NewClient returns a client with its own connections and routes. The caller closes it.
 func (c *Cluster) NewClient() (*replicated.Client, error) {
-	return replicated.NewClient(client.Config{Endpoints: []string{c.grpcAddr}, Logger: slog.New(slog.DiscardHandler)})
+	return replicated.NewClient(client.Config{Endpoints: c.endpoints(), Logger: slog.New(slog.DiscardHandler)})
 }
 
 // StartMember starts metasrv, and doesn't wait until it is ready.
@@ -162,12 +180,15 @@ func (c *Cluster) StartMember() (err error) {
 func (c *Cluster) StartNode(node int) (err error) {
 	c.started[node] = time.Now()
 	program := cmp.Or(c.Released[node], c.Datanode)
-	cmd := exec.Command(program, "-id", fmt.Sprint(node+1), "-addr", c.nodeAddrs[node], "-metasrv", c.grpcAddr)
+	cmd := exec.Command(program, "-id", fmt.Sprint(node+1), "-addr", c.nodeAddrs[node], "-metasrv", strings.Join(c.endpoints(), ","))
 	cmd.Args = append(cmd.Args, c.NodeFlags...)
 	if c.Store != "" {
 		cmd.Args = append(cmd.Args, "-store", c.Store)
 	} else {
-		cmd.Args = append(cmd.Args, "-dir", c.dataDir(node))
+		cmd.Args = append(cmd.Args, "-dir", c.DataDir(node))
+	}
+	if c.WithMetrics {
+		cmd.Args = append(cmd.Args, "-metrics", c.metricsAddrs[node])
 	}
 	if c.Links != nil {
 		cmd.Args = append(cmd.Args, "-listen", c.listenAddrs[node])
@@ -186,7 +207,7 @@ func (c *Cluster) StartNode(node int) (err error) {
 // Rebuild kills a datanode, starts it on an empty folder, and calls AwaitInSync.
 func (c *Cluster) Rebuild(ctx context.Context, node int) error {
 	c.Nodes[node].Kill()
-	if err := os.RemoveAll(c.dataDir(node)); err != nil {
+	if err := os.RemoveAll(c.DataDir(node)); err != nil {
 		return err
 	}
 	if err := c.StartNode(node); err != nil {
@@ -197,8 +218,8 @@ func (c *Cluster) Rebuild(ctx context.Context, node int) error {
 
 // CheckRunning returns an error with the last log lines of each process that has exited.
 func (c *Cluster) CheckRunning() error {
-	err := c.Member.CheckRunning()
-	for _, p := range c.Nodes {
+	var err error
+	for _, p := range c.processes() {
 		err = errors.Join(err, p.CheckRunning())
 	}
 	return err
@@ -207,9 +228,16 @@ func (c *Cluster) CheckRunning() error {
 // Close kills the processes. It keeps their files.
 func (c *Cluster) Close() {
 	_ = c.Client.Close()
-	for _, p := range append(c.Nodes[:], c.Member) {
-		if p != nil {
-			p.Kill()
-		}
+	for _, p := range c.processes() {
+		p.Kill()
 	}
+}
+
+// processes returns the latest process of each datanode and member that was started.
+func (c *Cluster) processes() []*proc.Process {
+	all := append(c.Nodes[:], c.Member)
+	for _, m := range c.Members {
+		all = append(all, m.Process)
+	}
+	return slices.DeleteFunc(all, func(p *proc.Process) bool { return p == nil })
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -11,11 +12,12 @@ import (
 // ErrProcedureFailed means that a procedure has ended without its change.
 var ErrProcedureFailed = errors.New("the procedure was not done")
 
-// StartSplitOrMerge splits all regions, or merges them again if they are split. It returns the id
-// of the procedure. It retries while metasrv refuses, for example during another procedure.
+// StartSplitOrMerge splits all regions of Table, or merges them again if they are split. It returns
+// the id of the procedure. It retries while metasrv refuses, for example during another procedure.
 func (c *Cluster) StartSplitOrMerge(ctx context.Context) (id uint64, err error) {
 	err = c.awaitRegions(ctx, func(regions []*metasrvpb.RegionInfo) error {
 		first, request := regions[0].GetRegionId(), &metasrvpb.StartProcedureRequest{}
+		regions = slices.DeleteFunc(regions, func(r *metasrvpb.RegionInfo) bool { return r.GetTableName().GetTableName() != Table })
 		if len(regions) > int(c.Regions) {
 			request.Procedure = &metasrvpb.StartProcedureRequest_MergeRegions{MergeRegions: &metasrvpb.MergeRegions{RegionId: first}}
 		} else {
