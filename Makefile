@@ -334,6 +334,39 @@ release-history: ## Check histories across upgrades, rollbacks and crashes of a 
 	$(GO) test -count=1 -v -timeout 0 -parallel 6 ./internal/devtools/kithistory -run '^TestReleases$$//$(ONLY)' \
 	  -metasrv $(BIN)/metasrv -disputed $(BIN)/disputed -duration $(DURATION)
 
+# $(build-soak) builds the programs and the test into the temporary folder $$tmp. So a long run
+# doesn't depend on later changes of the checkout.
+define build-soak
+tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT
+$(GO) build -o "$$tmp/" ./cmd/metasrv ./examples/kv
+$(GO) build -C examples/pebble -o "$$tmp/" .
+$(GO) test -c -vet=off -o "$$tmp/test" ./internal/devtools/kithistory
+endef
+
+.PHONY: kit-soak
+kit-soak: ## Check the log, memory, files and copies of examples/kv and examples/pebble on small disks, for DURATION from SEED (PROGRAMS=kv ONLY=tables)
+	@$(NEW_SEED)
+	private='unshare --map-root-user --mount'
+	$$private mount -t tmpfs none /tmp || { echo 'skipped: THE SOAK, because this machine refuses a tmpfs in a private mount namespace'; exit; }
+	$(build-soak)
+	runs=()
+	for program in $(or $(PROGRAMS),kv pebble); do
+	  $$private "$$tmp/test" -test.v -test.run '^TestSoak$$' -small-disks -metasrv "$$tmp/metasrv" -program "$$tmp/$$program" \
+	    -compare-and-set=$$([ $$program = pebble ] && echo true || echo false) -duration $(DURATION) -only '$(ONLY)' $(TESTFLAGS) \
+	    > >(sed -u "s/^/$$program\t/") 2>&1 &
+	  runs+=($$!)
+	done
+	trap 'kill "$${runs[@]}"' INT TERM
+	failed=0
+	for run in "$${runs[@]}"; do wait $$run || failed=1; done
+	exit $$failed
+
+.PHONY: rolling-restart
+rolling-restart: ## Measure a rolling restart of examples/pebble under writes: copies, memory and the slowest write (DATA_MB=2000 MISSED_MB=150)
+	@$(build-soak)
+	"$$tmp/test" -test.v -test.run '^$$' -test.bench RollingRestart -test.benchtime 1x -metasrv "$$tmp/metasrv" -program "$$tmp/pebble" \
+	  -data-mb $(or $(DATA_MB),2000) -missed-mb $(or $(MISSED_MB),150)
+
 MINIO ?= minio
 KV_HISTORY = $(GO) test -count=1 -v -timeout 30m ./internal/devtools/kithistory -metasrv $(BIN)/metasrv -program $(BIN)/kv -compare-and-set=false
 SHARED_STORAGE = $(KV_HISTORY) -minio $(MINIO)

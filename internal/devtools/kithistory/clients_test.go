@@ -74,14 +74,18 @@ func (f *frontend) useHotKey(ctx context.Context, unique string) {
 	}
 }
 
-func (f *frontend) useColdKey(ctx context.Context, unique string) {
-	key, value := f.history.keyOf(hotKeys+f.random.IntN(coldKeys)), []byte(unique)
+func (f *frontend) coldKey() string { return f.history.keyOf(hotKeys + f.random.IntN(coldKeys)) }
+
+func (f *frontend) useColdKey(ctx context.Context, unique string) error {
+	key := f.coldKey()
+	value := []byte(unique)
 	for !f.disputes && len(value) < coldValueBytes {
 		value = append(value, byte(f.random.Uint32()))
 	}
-	if _, err := f.read(ctx, key); err == nil {
-		f.write(ctx, key, operation{kind: put, value: string(value)})
+	if _, err := f.read(ctx, key); err != nil {
+		return err
 	}
+	return f.write(ctx, key, operation{kind: put, value: string(value)})
 }
 
 func (f *frontend) read(ctx context.Context, key string) (string, error) {
@@ -102,6 +106,7 @@ func (f *frontend) write(ctx context.Context, key string, op operation) error {
 	if f.disputes && disputed.IsDisputed(op.value) && f.id%4 == 1 {
 		dataVersion = 2 // ErrDataVersion must leave no effect, either
 	}
+	f.history.writtenBytes.Add(int64(len(key) + len(request)))
 	began := f.history.tick()
 	_, err := f.db.WriteWithVersion(ctx, kitcluster.Table, key, []byte(request), dataVersion)
 	op.value, op.outcome = shorten(op.value), outcomeOf(err)

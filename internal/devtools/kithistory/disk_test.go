@@ -39,6 +39,13 @@ func newDisk(t *testing.T, dir string) (*disk, error) {
 	return d, nil
 }
 
+// mountSmallDisk creates dir, and mounts a tmpfs there until the test ends.
+func mountSmallDisk(t *testing.T, dir string, size int64) {
+	must(t, os.Mkdir(dir, 0o700))
+	must(t, command("mount", "-t", "tmpfs", "-o", fmt.Sprint("size=", size), "none", dir))
+	t.Cleanup(func() { must(t, command("umount", dir)) })
+}
+
 func (d *disk) mount() error {
 	return command("mount", "-t", "ext4", "-o", mountOptions, d.image, d.dir)
 }

@@ -23,6 +23,8 @@ const (
 // history records the operations of concurrent clients.
 type history struct {
 	clock, acknowledgedWrites atomic.Int64
+	// writtenBytes has the keys and values of all writes, whatever their outcome.
+	writtenBytes atomic.Int64
 
 	mu           sync.Mutex
 	byKey        map[string][]porcupine.Operation
@@ -43,11 +45,15 @@ func (h *history) keyOf(slot int) string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for ; ; h.generations[slot]++ {
-		key := fmt.Sprint("key-", slot, "-", h.generations[slot])
+		key := h.currentKey(slot)
 		if len(h.byKey[key]) < maxOperations && h.unknownByKey[key] < maxUnknown {
 			return key
 		}
 	}
+}
+
+func (h *history) currentKey(slot int) string {
+	return fmt.Sprint("key-", slot, "-", h.generations[slot])
 }
 
 // record adds an operation that has just ended.
@@ -89,4 +95,54 @@ func (h *history) check(t *testing.T, dir string) {
 		}
 	}
 	t.Logf("the histories of %d keys are linearizable: %v", len(h.byKey), counts)
+}
+
+// truncate replaces the operations of each key by a put of its value. All clients must have stopped,
+// and the last operation of each key must be a read. A write with an unknown outcome may still take
+// effect, so its key is replaced. truncate forgets the replaced keys, and returns them.
+func (h *history) truncate() (replaced []string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	kept := map[string][]porcupine.Operation{}
+	for slot := range h.generations {
+		key := h.currentKey(slot)
+		if operations := h.byKey[key]; h.unknownByKey[key] > 0 {
+			h.generations[slot]++
+		} else if len(operations) > 0 {
+			read := operations[len(operations)-1]
+			write := operation{kind: put, value: read.Input.(operation).value, outcome: succeeded}
+			kept[key] = []porcupine.Operation{write.during(read.ClientId, read.Call, read.Return)}
+			delete(h.byKey, key)
+		}
+	}
+	replaced = slices.Sorted(maps.Keys(h.byKey))
+	h.byKey = kept
+	clear(h.unknownByKey)
+	return replaced
+}
+
+func TestTruncatedHistoryKeepsTheValues(t *testing.T) {
+	h := newHistory()
+	certain := h.keyOf(0)
+	uncertain := h.keyOf(1)
+	h.record(0, certain, h.tick(), operation{put, "", "a", succeeded})
+	h.record(0, certain, h.tick(), operation{get, "", "a", succeeded})
+	h.record(0, uncertain, h.tick(), operation{put, "", "b", unknown})
+	h.record(0, uncertain, h.tick(), operation{get, "", "", succeeded})
+
+	if replaced := h.truncate(); !slices.Equal(replaced, []string{uncertain}) {
+		t.Errorf("the replaced keys are %q", replaced)
+	}
+	if h.keyOf(1) == uncertain {
+		t.Error("a key with an unknown outcome is still in use")
+	}
+	if len(h.byKey[certain]) != 1 {
+		t.Errorf("the history has %v", h.byKey)
+	}
+	for value, want := range map[string]bool{"a": true, "": false} {
+		read := operation{get, "", value, succeeded}.during(0, h.tick(), h.tick())
+		if got := porcupine.CheckOperations(keyModel, append(h.byKey[certain], read)); got != want {
+			t.Errorf("a read of %q: linearizable: %t", value, got)
+		}
+	}
 }
