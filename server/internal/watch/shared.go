@@ -82,6 +82,10 @@ func (t Topic[M, E]) encode(view state.View, events []E, revision uint64) ([]byt
 	return proto.Marshal(any(t.NewMessage(view, nil, events, revision)).(proto.Message))
 }
 
+// maxEventAge is how long an EventCache keeps events. Watches read a revision at about the same
+// time, and an event can be as large as the whole route of a table.
+const maxEventAge = 10 * time.Second
+
 // EventCache caches the events of the latest revisions for all watches of a topic.
 type EventCache[E any] struct {
 	mu     sync.Mutex
@@ -89,6 +93,8 @@ type EventCache[E any] struct {
 		number uint64
 		events []E
 	}
+	// expiring is true while a call of expire is scheduled.
+	expiring bool
 }
 
 // Events returns the cached events of r, computing them with the given function on a miss. The
@@ -104,5 +110,17 @@ func (m *EventCache[E]) Events(view state.View, r state.Revision, compute func(s
 		}
 		slot.number, slot.events = r.Number, events
 	}
+	if !m.expiring {
+		m.expiring = true
+		time.AfterFunc(maxEventAge, m.expire)
+	}
 	return slot.events, nil
+}
+
+// expire empties the cache.
+func (m *EventCache[E]) expire() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	clear(m.latest[:])
+	m.expiring = false
 }
