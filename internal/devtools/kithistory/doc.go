@@ -2,7 +2,7 @@
 // runs real processes, and has only tests. make kit-history runs them on examples/pebble.
 // make shared-storage runs examples/kv on an S3 server, and make upgrade on a store in a folder.
 // make release-history changes between the two releases of package disputed.
-// make kit-soak checks what routine work costs on small disks, and make rolling-restart measures it.
+// make kit-soak checks the cost of routine work on small disks. make rolling-restart measures it.
 //
 // The datanode has the command line of examples/kv. A write puts its value, and an empty value
 // deletes the key. "\xff"+old+"\xff"+new is a compare-and-set, which is refused on a mismatch.

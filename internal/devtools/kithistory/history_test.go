@@ -97,7 +97,7 @@ func (h *history) check(t *testing.T, dir string) {
 	t.Logf("the histories of %d keys are linearizable: %v", len(h.byKey), counts)
 }
 
-// truncate replaces the operations of each key by a put of its value. All clients must have stopped,
+// truncate replaces the operations of each key by a put of its value. No request may be running,
 // and the last operation of each key must be a read. A write with an unknown outcome may still take
 // effect, so its key is replaced. truncate forgets the replaced keys, and returns them.
 func (h *history) truncate() (replaced []string) {

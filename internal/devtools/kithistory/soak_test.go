@@ -143,7 +143,7 @@ func (s *soak) checkUsage() usage {
 	return peak
 }
 
-// checkHistory checks and truncates the history, which bounds the memory and the time of the checker.
+// checkHistory checks and truncates the history, which bounds the checker's memory and time.
 func (s *soak) checkHistory() {
 	s.requests.Lock()
 	defer s.requests.Unlock()
