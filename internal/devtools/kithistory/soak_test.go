@@ -48,7 +48,8 @@ type soak struct {
 
 	peak     usage
 	absences map[string]absence
-	heaps    heapSamples
+	// halfway is nil until half of the duration is over.
+	halfway *heapLevel
 }
 
 func TestSoak(t *testing.T) {
@@ -72,6 +73,7 @@ func TestSoak(t *testing.T) {
 		}
 		steps[n%len(steps)].inject(s.random.IntN(kitcluster.Size))
 		s.reportIfDue()
+		s.measureHeapsIfHalfway()
 		if time.Since(checked) > historyInterval {
 			s.checkHistory()
 			checked = time.Now()
