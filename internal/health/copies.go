@@ -3,7 +3,9 @@ package health
 import (
 	"fmt"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/internal/nodehealth"
+	"github.com/metasrv/metasrv/internal/plural"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -30,4 +32,16 @@ func CopiesFail(all []nodehealth.FailedCopy) Problem {
 			inspect("To rebuild the replica on another datanode", move)
 	}
 	return p.run("Then wait for the regions", cmdAwaitCatchUp).withList(len(all))
+}
+
+// LogIsFull describes a node in whose log writes find no room. others is the number of further ones.
+func LogIsFull(node metasrv.NodeID, why string, others int) Problem {
+	text := fmt.Sprintf("writes find no room in the log of node %d: %s", node, why)
+	if others > 0 {
+		text += fmt.Sprintf(". That also holds for %s", plural.Count(uint64(others), "other node"))
+	}
+	return notice("full_log", "%s", text).
+		suchAs(nodeSubject(node)).
+		advise("The node doesn't save its states as fast as the writes come. Free its disk, or raise MaxLogBytes. If a call of the program hangs, restart the node").
+		run("Then check again", "metactl status")
 }

@@ -11,11 +11,14 @@ import (
 // maxQueuedCopies is the number of queued replicas of a node that metasrv keeps.
 const maxQueuedCopies = 100_000
 
-// Copies is what a datanode reports about its incoming copies. It must not be modified.
+// Copies is what a datanode reports about the snapshots and the log entries that it can't store yet.
+// It must not be modified.
 type Copies struct {
 	// CatchingUp is true if followers other than learners need bandwidth for snapshots.
 	CatchingUp bool
 	Failed     []FailedCopy
+	// FullLog says why writes find no room in the node's log, or is empty.
+	FullLog string
 	// queued is sorted.
 	queued []uint64
 }
@@ -31,13 +34,14 @@ type FailedCopy struct {
 }
 
 // CopiesIn returns the Copies in a report of node, or nil if it has none.
-func CopiesIn(node metasrv.NodeID, report *metasrvpb.CopyReport) *Copies {
-	if report == nil {
+func CopiesIn(node metasrv.NodeID, program *metasrvpb.ProgramReport) *Copies {
+	report := program.GetCopies()
+	if report == nil && program.GetFullLog() == "" {
 		return nil
 	}
 	queued := report.GetQueuedReplicaIds()
 	queued = queued[:min(len(queued), maxQueuedCopies)]
-	c := &Copies{CatchingUp: report.GetCatchingUp(), queued: slices.Sorted(slices.Values(queued))}
+	c := &Copies{CatchingUp: report.GetCatchingUp(), FullLog: Printable(program.GetFullLog()), queued: slices.Sorted(slices.Values(queued))}
 	for _, f := range report.GetFailed()[:min(len(report.GetFailed()), MaxEntries)] {
 		const maxMs = uint64(365 * 24 * time.Hour / time.Millisecond)
 		c.Failed = append(c.Failed, FailedCopy{

@@ -104,6 +104,13 @@ func (d *Loop) CopyBudget(obs *observed.Cluster, running []*storagepb.ProcedureR
 	return b, nil
 }
 
+// publishCopyLimits divides the limits among the datanodes, for their next heartbeats.
+func (d *Loop) publishCopyLimits(obs *clusterSnapshot, budget *copies.Budget) {
+	budget.AddCatchUps(obs.CatchingUpNodes())
+	d.Tracker.SetCopiesPerNode(budget.CopiesPerNode())
+	d.Tracker.SetCopyRateLimits(budget.BandwidthBySource())
+}
+
 // repairRequest marks a new replica as a repair, which has priority over other copies.
 type repairRequest struct {
 	// healthyReplicas is the number of complete replicas that the region still has.

@@ -129,7 +129,13 @@ func (d *Loop) runRound(ctx context.Context) (moved bool, err error) {
 	view := d.View()
 	if control.Quarantined(view) {
 		d.repairQueue.nextPlanAt = time.Now().Add(RepairPeriod)
-		return false, nil // do nothing: the restored routes may be outdated
+		// The restored routes may be outdated, so nothing moves. But followers catch up.
+		obs := d.observe(ctx, view, nil)
+		budget, err := d.CopyBudget(obs.Cluster, nil)
+		if err == nil {
+			d.publishCopyLimits(obs, budget)
+		}
+		return false, err
 	}
 	var records []*storagepb.ProcedureRecord
 	running := map[uint64]bool{}
@@ -151,9 +157,7 @@ func (d *Loop) runRound(ctx context.Context) (moved bool, err error) {
 	if d.budget, err = d.CopyBudget(obs.Cluster, records); err != nil {
 		return false, err
 	}
-	d.budget.AddCatchUps(obs.CatchingUpNodes())
-	d.Tracker.SetCopiesPerNode(d.budget.CopiesPerNode())
-	defer func() { d.Tracker.SetCopyRateLimits(d.budget.BandwidthBySource()) }()
+	defer d.publishCopyLimits(obs, d.budget)
 	d.arrivals.update(records, obs.Now, d.Tracker.Config().Interval)
 	stopped, _, err := control.CurrentHalt(view)
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/internal/copyqueue"
@@ -26,6 +27,8 @@ const (
 	legacyPatience, legacyHoldTime = time.Minute, 5 * time.Second
 )
 
+var errStillReceiving = metasrv.ErrNotReady.With("the replica is still receiving another snapshot")
+
 // intake is what a replica knows about the snapshots that it receives.
 type intake struct {
 	mu sync.Mutex
@@ -37,6 +40,8 @@ type intake struct {
 	// turnedAway is true if the last Install has found no place.
 	turnedAway bool
 	copyTrouble
+	// receiving is true during a snapshot.
+	receiving atomic.Bool
 	// loadingSince is when the last part was handed to the storage, until that asks for the next one.
 	loadingSince atomic.Pointer[time.Time]
 }
@@ -92,6 +97,9 @@ func (r *replica) whileServing(parent context.Context) (context.Context, context
 // size if bytes is 0. The calls for one snapshot share a place in the queue.
 func (r *replica) admitSnapshot(ctx context.Context, bytes int64, patience time.Duration) (release func(), err error) {
 	in := &r.intake
+	if in.receiving.Load() {
+		return nil, errStillReceiving
+	}
 	release = sync.OnceFunc(in.release)
 	if in.join(nil) {
 		return release, nil
@@ -142,6 +150,12 @@ func (in *intake) join(leave func()) bool {
 	}
 	in.users++
 	return true
+}
+
+// hangs reports whether the storage has kept one part of a snapshot for too long.
+func (in *intake) hangs() bool {
+	since := in.loadingSince.Load()
+	return since != nil && time.Since(*since) > sendTimeout
 }
 
 func (in *intake) release() {

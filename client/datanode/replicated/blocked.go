@@ -2,6 +2,7 @@ package replicated
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -109,6 +110,7 @@ func (r *replica) checkNotBlocked() error {
 // reportProgram implements datanode.AgentConfig.ReportProgram.
 func (s *service) reportProgram() *metasrvpb.ProgramReport {
 	report := &metasrvpb.ProgramReport{StoredDataVersion: uint32(s.storage.dataVersion.Load()), Stranded: s.storage.strandedReplicas()}
+	report.FullLog = *cmp.Or(s.storage.budget.whyFull.Load(), new(""))
 	replicas := s.storage.intact()
 	report.Copies = s.reportCopies(replicas)
 	for _, r := range replicas {

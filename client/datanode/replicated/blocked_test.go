@@ -192,7 +192,7 @@ func TestBlockedReplicaLeavesRoomInTheLog(t *testing.T) {
 		})
 		r.fetches.leaderBuild = r.leaderBuild.Load()
 	}
-	if size := r.log.Bytes(); err == nil || size < limit/2 || size > limit/2+2*valueBytes {
+	if size := r.log.Bytes(); err == nil || size < limit/2 || size > limit*5/8+2*valueBytes {
 		t.Errorf("the log has %d bytes, and the last append ends with %v", size, err)
 	}
 }

@@ -2,6 +2,7 @@ package replicated
 
 import (
 	"errors"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -13,6 +14,7 @@ import (
 	"github.com/metasrv/metasrv/client/datanode/internal/copyqueue"
 	"github.com/metasrv/metasrv/client/frontend"
 	"github.com/metasrv/metasrv/internal/devtools/suite"
+	"github.com/metasrv/metasrv/internal/devtools/testwait"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -207,5 +209,52 @@ func TestStatusNamesAFollowerThatTheLogOverruns(t *testing.T) {
 			c.writeBytes("t", testLogLimit/2)
 		}
 		c.awaitInSync()
+	})
+}
+
+func TestReplicasBehindAHangingLoadAreMoved(t *testing.T) {
+	suite.Simulation(t)
+	simulateDisksOn(t, true, 3, func(t *testing.T, c *diskCluster) {
+		n := c.nodes[2]
+		c.fallBehind(n, "t")
+		hang := make(chan struct{})
+		defer close(hang)
+		n.faults.set("Load", func() error {
+			<-hang
+			return nil
+		})
+		c.start(n)
+		free := c.newNode()
+		c.start(free)
+		c.awaitNotice("on node 3 needs a snapshot", "hangs")
+		// The test ends before the old replicas are dropped, which waits for Load.
+		testwait.Poller{Timeout: 15 * time.Minute, Interval: 100 * time.Millisecond}.Until(t, "a replica is moved", func() bool {
+			entries, _ := filepath.Glob(filepath.Join(free.dir, "region-*"))
+			return len(entries) > 0
+		})
+	})
+}
+
+func TestLogGivesWayToASnapshot(t *testing.T) {
+	const diskBytes, stateBytes = 200 << 20, 512 << 10
+	simulateDisks(t, 1, func(t *testing.T, c *diskCluster) {
+		c.growStates("t", stateBytes)
+		c.must(c.CreateTable(t.Context(), frontend.KeyValueTable("other", 1, 3)))
+		n := c.nodes[2]
+		c.fallBehind(n, "t")
+		c.disks.Store(n, func() datanode.DiskUsage {
+			return datanode.DiskUsage{Total: diskBytes, Free: diskBytes / 20, Used: diskBytes}
+		})
+		c.start(n)
+		time.Sleep(10 * time.Second)
+		c.nodes[1].stop()
+		c.writeBytes("other", testLogLimit*3/4)
+		c.disks.Store(n, func() datanode.DiskUsage {
+			return datanode.DiskUsage{Total: diskBytes, Free: uint64(diskBytes/20 + testLogLimit*7/8 - logSize(n)), Used: diskBytes}
+		})
+		time.Sleep(30 * time.Second)
+		if got := c.metric(n, "snapshots_installed_total"); got != 1 {
+			t.Errorf("the node has got %d snapshots, and its log has %d bytes", got, logSize(n))
+		}
 	})
 }

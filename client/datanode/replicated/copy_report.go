@@ -2,6 +2,7 @@ package replicated
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -15,12 +16,23 @@ import (
 // maxFailedCopies is the number of failed copies that metasrv reads.
 const maxFailedCopies = 64
 
+var errLoadHangs = errors.New("the storage hangs in the installation of the snapshot")
+
 // reportCopies describes the queue and the failed copies for metasrv. It returns nil without any.
 func (s *service) reportCopies(replicas []*replica) *metasrvpb.CopyReport {
 	report := &metasrvpb.CopyReport{Failed: failedCopies(replicas)}
 	waiting, running := s.copies.Copies()
 	if len(waiting)+len(running)+len(report.GetFailed()) == 0 {
 		return nil
+	}
+	hangs := map[metasrv.ReplicaID]bool{}
+	for _, r := range replicas {
+		if r.intake.hangs() {
+			hangs[r.info.ID] = true
+		}
+	}
+	if len(hangs) >= s.node.CopyLimiter().Copies() { // the queue doesn't advance, so metasrv is to move its replicas
+		return report
 	}
 	queued := map[metasrv.ReplicaID]copyqueue.Kind{}
 	for _, c := range slices.Concat(waiting, running) {
@@ -30,7 +42,7 @@ func (s *service) reportCopies(replicas []*replica) *metasrvpb.CopyReport {
 	}
 	for _, r := range replicas {
 		kind, isQueued := queued[r.info.ID]
-		if since := r.intake.loadingSince.Load(); !isQueued || since != nil && time.Since(*since) > sendTimeout {
+		if !isQueued || hangs[r.info.ID] {
 			continue
 		}
 		report.QueuedReplicaIds = append(report.QueuedReplicaIds, uint64(r.info.ID))
@@ -70,6 +82,9 @@ func (r *replica) currentTrouble() copyTrouble {
 	in := &r.intake
 	in.mu.Lock()
 	defer in.mu.Unlock()
+	if in.hangs() {
+		in.set(metasrvpb.FailedCopy_CAUSE_NOT_INSTALLED, errLoadHangs)
+	}
 	if in.err == nil && in.installed == 0 {
 		return copyTrouble{}
 	}

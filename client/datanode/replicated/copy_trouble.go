@@ -75,6 +75,7 @@ func (r *replica) checkSnapshotMayBegin(bytes, others int64) error {
 		bytes = max(bytes, in.outgrownBytes+in.outgrownBytes/4)
 	}
 	if err := checkRoom(disk, bytes); err != nil {
+		r.s.storage.yieldLog(bytes - roomForCopies(disk))
 		in.set(metasrvpb.FailedCopy_CAUSE_NO_ROOM, err)
 		if int64(disk.Used)-own+bytes <= int64(disk.Used+disk.Free)/100*maxFilledPercent {
 			in.freeableBytes = own
@@ -100,6 +101,10 @@ func (r *replica) receiveSnapshot(ctx context.Context, next func() ([]byte, erro
 	room := roomForCopies(r.s.storage.diskUsage())
 	limiter := r.intakeLimiter()
 	in := &r.intake
+	if in.receiving.Swap(true) {
+		return errStillReceiving
+	}
+	defer in.receiving.Store(false)
 	defer in.loadingSince.Store(nil)
 	var received int64
 	var broken error

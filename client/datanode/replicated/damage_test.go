@@ -206,7 +206,7 @@ func TestOperatorAcceptsALoss(t *testing.T) {
 
 // The last leader has lost its record of the outcomes, as after a power failure.
 func TestWriteThatTheLastLeaderRefusesInAReplayIsSaved(t *testing.T) {
-	simulateWith(t, onDisk, 1, func(t *testing.T, c *cluster) {
+	simulateWith(t, withLargeLog(onDisk), 1, func(t *testing.T, c *cluster) {
 		c.count(3, nil)
 		leader, followers := c.rolesOfFirstRegion()
 		followers[0].stop()

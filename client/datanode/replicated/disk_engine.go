@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
@@ -53,8 +54,12 @@ func makeDir(dir string) error {
 }
 
 // sync lets concurrent callers share a Sync that begins after their calls.
-func (e *sharedEngine) sync() error {
+func (e *sharedEngine) sync() error { return e.syncAfter(0) }
+
+// syncAfter is sync, but it first waits for further callers.
+func (e *sharedEngine) syncAfter(delay time.Duration) error {
 	needed := e.begun.Load() + 1
+	time.Sleep(delay)
 	_ = e.syncing.Acquire(context.Background(), 1) // it fails only with its context
 	defer e.syncing.Release(1)
 	if e.succeeded >= needed || e.failure != nil {

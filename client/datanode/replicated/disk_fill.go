@@ -37,6 +37,9 @@ func (b *diskBackend) copySources(ctx context.Context, sources []source, keep fu
 			err = b.followSources(ctx, sources, keep)
 		}
 	}
+	if errors.Is(err, sharedlog.ErrNotInLog) {
+		err = fmt.Errorf("%w, because more was written during the copy than MaxLogBytes keeps", err)
+	}
 	if err != nil {
 		b.copy.cursors = nil
 	}

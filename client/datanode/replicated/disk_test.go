@@ -18,7 +18,7 @@ import (
 // Reading the rows takes half a minute here, as for a large region.
 func TestCopiesOfAnEngineDelayNoWrite(t *testing.T) {
 	suite.Simulation(t)
-	simulateWith(t, onDisk, 1, func(t *testing.T, c *cluster) {
+	simulateWith(t, withLargeLog(onDisk), 1, func(t *testing.T, c *cluster) {
 		c.count(3, nil)
 		var scans atomic.Int32
 		for _, n := range c.nodes {
@@ -84,7 +84,8 @@ func TestFaultySnapshotLeavesTheState(t *testing.T) {
 	for name, p := range map[string]program{"memory": countersProgram(1), "disk": fileEngineProgram()} {
 		t.Run(name, func(t *testing.T) {
 			n, snapshot := newLocalNode(t, p), &bytes.Buffer{}
-			leader, follower := n.replica(1), n.replica(2)
+			leader := newLocalNode(t, p).replica(2)
+			follower := n.replica(2)
 			n.follow(leader, 0, 1, 2, increments(1, 2)...)
 			n.follow(follower, 0, 1, 1, increments(1, 1)...)
 			_, err := leader.backend.writeSnapshot(snapshot)

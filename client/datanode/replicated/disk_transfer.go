@@ -95,7 +95,11 @@ func (b *diskBackend) loadRows(m *openMachine, rows []Row) error {
 	if len(rows) == 0 {
 		return nil
 	}
-	if err := checkRoom(b.r.s.storage.diskUsage(), loadBytes); err != nil {
+	var bytes int64
+	for _, row := range rows {
+		bytes += int64(len(row.Key) + len(row.Value))
+	}
+	if err := checkRoom(b.r.s.storage.diskUsage(), bytes); err != nil {
 		return err
 	}
 	if err := m.use(func() error { return m.Load(rows) }); err != nil {

@@ -86,6 +86,7 @@ func (c *diskCluster) writeBytes(table string, total int) {
 	for i := range total / valueBytes {
 		_, err := c.Write(c.t.Context(), table, fmt.Sprint(i%64), bytes.Repeat([]byte{1}, valueBytes))
 		c.must(err)
+		time.Sleep(20 * time.Millisecond)
 	}
 }
 

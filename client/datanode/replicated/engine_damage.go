@@ -120,6 +120,8 @@ func (s *storage) strandedReplicas() (list []*metasrvpb.StrandedReplica) {
 // machine. Writes wait only for the last entries, one Sync and the header.
 func (b *diskBackend) copyAndSwitch(spare *openMachine) error {
 	r := b.r
+	r.keepForReader(r, r.checkpointSeq.Load())
+	defer r.forgetReader(r)
 	cursor, err := b.copyRowsTo(spare)
 	if err != nil {
 		return err

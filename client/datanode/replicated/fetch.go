@@ -123,6 +123,8 @@ func (r *replica) startFetch(ctx context.Context) (datanodepb.Replication_FetchC
 func (r *replica) installFetched(end datanode.Position, replace func() error) error {
 	r.tailMu.Lock()
 	defer r.tailMu.Unlock()
+	r.setInstalling(true)
+	defer r.setInstalling(false)
 	if !r.unblocks(end) {
 		return fmt.Errorf("the snapshot up to entry %d doesn't fit the log, or is no longer needed", end.Seq)
 	}
@@ -145,7 +147,7 @@ func (s *service) Fetch(request *datanodepb.FetchRequest, stream datanodepb.Repl
 	if err != nil {
 		return datanode.ToGRPC(err)
 	}
-	defer release()
+	context.AfterFunc(stream.Context(), release) // also if the program hangs
 	if err := r.prepareFetch(request); err != nil {
 		return datanode.ToGRPC(err)
 	}

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,6 +23,10 @@ const (
 	// The default limit of the log is a share of the disk. It has a ceiling, because a start reads
 	// the whole log.
 	logLimitsPerDisk, maxDefaultLogLimit = 6, 8 << 30
+	// On a full disk, the limit falls to lowestLogLimit.
+	lowestLogLimit = 4 << 20
+	// yieldTime is how long the limit stays low for a copy that has found no room.
+	yieldTime = 10 * time.Second
 	// The index of the log has 32 bytes for each record. So the log has at most one record for each
 	// minRecordBytes of its limit, or minLogRecords.
 	minRecordBytes, minLogRecords = 4 << 10, 2 << 20
@@ -36,11 +42,22 @@ type logBudget struct {
 	// maxBytes is the configured limit, and limit the one of the last round.
 	maxBytes int64
 	limit    atomic.Int64
-	engine   engineSchedule
+	// yielded is a lower limit that makes room for a copy, or nil.
+	yielded atomic.Pointer[yieldedLimit]
+	// stuckBytes is the sum of stuckLogBytes.
+	stuckBytes atomic.Int64
+	// whyFull is nil unless appends have recently found no room.
+	whyFull atomic.Pointer[string]
+	engine  engineSchedule
 	// saves are the running checkpoints. saved gets a value when one has ended.
 	saves     sync.WaitGroup
 	saveSlots *semaphore.Weighted
 	saved     chan struct{}
+}
+
+type yieldedLimit struct {
+	bytes int64
+	until time.Time
 }
 
 func newLogBudget(cfg Config, disk int64) *logBudget {
@@ -77,31 +94,72 @@ func (s *storage) awaitLogRound(ctx context.Context) bool {
 	return true
 }
 
-// shortenLog runs one round. It releases what nobody needs. Near the limit, it saves the states
-// that free the most. At the limit, it also gives up the followers that need the most.
+// shortenLog runs one round. It releases what nobody needs. If half of the limit is left unsaved,
+// or the limit is near, it saves the states that free the most. At the limit, it also gives up the
+// followers that need the most.
 func (s *storage) shortenLog() error {
 	replicas := s.intact()
 	var retries []*replica
+	var stuck int64
 	for _, r := range replicas {
+		r.watchTurn()
 		r.releaseLog()
+		stuck += r.stuckLogBytes()
 		if r.needsAnotherSave() {
 			retries = append(retries, r)
 		}
 	}
+	s.budget.stuckBytes.Store(stuck)
 	s.startSaves(retries, (*replica).releaseSaved)
 	usage := s.logs.Usage()
 	limit := s.updateLogLimit(usage)
 	if s.engine != nil {
 		s.shortenEngineLog(replicas, usage.Appended)
 	}
-	if used := usage.Files + usage.Pending; used > sharedlog.PressureBytes(limit) {
-		live := usage.Live + usage.Pending
-		kept := live - s.saveLargestLogs(replicas, live-limit/2, limit/32)
-		if used > limit/16*15 && kept > limit/16*13 {
-			s.giveUpLargestLogs(replicas, kept-limit/2)
-		}
+	if usage.Files+usage.Pending > limit/2 {
+		s.makeRoom(replicas, usage, limit)
 	}
+	s.explainRefusals(replicas, usage, limit)
 	return s.compactLog()
+}
+
+func (s *storage) makeRoom(replicas []*replica, usage sharedlog.Usage, limit int64) {
+	used := usage.Files + usage.Pending
+	live := usage.Live + usage.Pending
+	shares, savable := largestFirst(replicas, (*replica).savableLogBytes)
+	// A state may be large, so it is not saved for a few bytes.
+	minBytes := limit / 32
+	switch {
+	case used > sharedlog.PressureBytes(limit) && savable >= minBytes:
+		s.startSaves(firstShares(shares, min(live-limit/4, savable-minBytes/2)), (*replica).releaseSaved)
+	case savable > limit/2:
+		s.startSaves(firstShares(shares, savable-limit/4), (*replica).releaseSaved)
+	}
+	// Compaction leaves up to an eighth of a segment unused, so it can't make room beside more.
+	if kept := live - savable; used > sharedlog.FullBytes(limit) && kept > limit/32*25 {
+		s.giveUpLargestLogs(replicas, kept-limit/2)
+	}
+}
+
+// explainRefusals sets the reason why appends have recently found no room.
+func (s *storage) explainRefusals(replicas []*replica, usage sharedlog.Usage, limit int64) {
+	var shares []logShare
+	if time.Since(usage.RefusedAt) < 2*sharedlog.RoomTimeout {
+		shares, _ = largestFirst(replicas, func(r *replica) int64 { return r.log.Bytes() })
+	}
+	if len(shares) == 0 {
+		s.budget.whyFull.Store(nil)
+		return
+	}
+	why := fmt.Sprintf("its limit is %d MiB", limit>>20)
+	if limit < s.budget.maxBytes {
+		why += fmt.Sprintf(", with %d MiB free on the disk", s.diskUsage().Free>>20)
+	}
+	why += fmt.Sprintf(", of which region %s has %d MiB", shares[0].info.Region, shares[0].bytes>>20)
+	if cause := shares[0].whyStuck(); cause != nil {
+		why += fmt.Sprintf(" that it can't free: %.200s", strings.ToValidUTF8(cause.Error(), "?"))
+	}
+	s.budget.whyFull.Store(&why)
 }
 
 // updateLogLimit sets and returns the limit. It is lower than the configured one if the log would
@@ -115,13 +173,23 @@ func (s *storage) updateLogLimit(usage sharedlog.Usage) int64 {
 	if disk := s.diskUsage(); disk.Total > 0 {
 		limit = min(limit, (usage.Files-usage.Frozen+int64(disk.Free))/2)
 	}
+	if y := s.budget.yielded.Load(); y != nil && time.Now().Before(y.until) {
+		limit = min(limit, y.bytes)
+	}
 	if errors.Is(s.folder.LastDiskError(), datanode.ErrDiskFull) {
 		limit = 0
 	}
-	limit = max(limit, min(s.budget.maxBytes, 8*s.segmentBytes)) + usage.Frozen + s.damagedLogBytes()
+	limit = max(limit, min(s.budget.maxBytes/4, lowestLogLimit)) + usage.Frozen + s.damagedLogBytes()
 	s.budget.limit.Store(limit)
 	s.logs.SetLimit(limit)
 	return limit
+}
+
+// yieldLog shortens the log by missing bytes, if it has that many.
+func (s *storage) yieldLog(missing int64) {
+	if left := s.logs.LiveBytes() - missing; left > 0 {
+		s.budget.yielded.Store(&yieldedLimit{left, time.Now().Add(yieldTime)})
+	}
 }
 
 func (s *storage) damagedLogBytes() (bytes int64) {
@@ -162,18 +230,6 @@ func firstShares(shares []logShare, bytes int64) (replicas []*replica) {
 	return replicas
 }
 
-// saveLargestLogs starts the checkpoints that free excess bytes, unless all would free less than
-// minBytes. It returns what all would free.
-func (s *storage) saveLargestLogs(replicas []*replica, excess, minBytes int64) int64 {
-	shares, sum := largestFirst(replicas, (*replica).savableLogBytes)
-	if sum < minBytes {
-		return sum
-	}
-	// A state may be large, so it is not saved for a small part of what is needed.
-	s.startSaves(firstShares(shares, min(excess, sum-minBytes/2)), (*replica).releaseSaved)
-	return sum
-}
-
 // giveUpLargestLogs stops keeping excess bytes for others. So a few busy regions need snapshots,
 // and the others don't. A log that a running copy needs goes last.
 func (s *storage) giveUpLargestLogs(replicas []*replica, excess int64) {
@@ -186,55 +242,12 @@ func (s *storage) giveUpLargestLogs(replicas []*replica, excess int64) {
 			idle = append(idle, share)
 		}
 	}
-	s.startSaves(firstShares(slices.Concat(idle, copied), excess), (*replica).giveUpLog)
-}
-
-// startSaves saves states in the background, so that a hanging one delays no round. It then calls
-// release for each. An Engine saves all with one Sync.
-func (s *storage) startSaves(replicas []*replica, release func(*replica)) {
-	replicas = slices.DeleteFunc(replicas, func(r *replica) bool { return r.retention.saving.Swap(true) })
-	groupSize := 1
-	if s.engine != nil {
-		groupSize = max(1, len(replicas))
+	var unsaved []*replica
+	for _, r := range firstShares(slices.Concat(idle, copied), excess) {
+		r.giveUpLog()
+		if r.keptLogBytes() > 0 {
+			unsaved = append(unsaved, r)
+		}
 	}
-	for group := range slices.Chunk(replicas, groupSize) {
-		s.budget.saves.Go(func() {
-			err := s.save(group)
-			for _, r := range group {
-				r.noteSave(err)
-				release(r)
-				r.retention.saving.Store(false)
-			}
-			select {
-			case s.budget.saved <- struct{}{}:
-			default:
-			}
-		})
-	}
-}
-
-func (s *storage) save(group []*replica) error {
-	_ = s.budget.saveSlots.Acquire(context.Background(), 1) // it fails only with its context
-	defer s.budget.saveSlots.Release(1)
-	var err error
-	switch r := group[0]; {
-	case s.engine != nil:
-		err = s.checkpoint(group...)
-	case r.hasUnsavedState() && !r.mayNeedPreviousBuild():
-		err = r.backend.checkpoint()
-	}
-	if err != nil {
-		_ = s.folder.ProbeDisk() // on a full disk, that frees the reserve
-	}
-	return err
-}
-
-// mayGrow reports whether a log that can't be shortened may get more entries. Together, such logs
-// leave a quarter of the limit to the others.
-func (s *storage) mayGrow(log *sharedlog.Log) bool {
-	s.mu.Lock()
-	replicas := int64(max(1, len(s.replicas)))
-	s.mu.Unlock()
-	limit := s.budget.limit.Load()
-	return s.logs.LiveBytes() < limit/2 || log.Bytes() < limit/4/replicas
+	s.startSaves(unsaved, (*replica).giveUpLog)
 }

@@ -114,9 +114,7 @@ func TestLogLeavesRoomOnAFillingDisk(t *testing.T) {
 		n := c.nodes[0]
 		c.nodes[2].stop()
 		c.writeBytes("t", room)
-		c.disks.Store(n, func() datanode.DiskUsage {
-			return datanode.DiskUsage{Total: 1 << 30, Free: uint64(max(0, room-logSize(n)))}
-		})
+		c.leaveRoom(n, room)
 		time.Sleep(5 * time.Second)
 		if size := logSize(n); size > room/2 {
 			t.Errorf("the log keeps %d of the last %d bytes", size, room)
@@ -129,6 +127,7 @@ func TestStateThatIsNotSavedLeavesTheLogToOthers(t *testing.T) {
 	var broken faults
 	n := newLocalNode(t, memoryProgram(1, func(datanode.ReplicaInfo) faultyCounters { return faultyCounters{counters{}, &broken} }))
 	r := n.replica(1)
+	n.storage.budget.maxBytes = limit
 	n.storage.budget.limit.Store(limit)
 	broken.set("Snapshot", func() error { return errors.New("no snapshot today") })
 	for seq := 1; r.checkLogMayGrow() == nil && seq <= limit/valueBytes; seq++ {
@@ -136,11 +135,11 @@ func TestStateThatIsNotSavedLeavesTheLogToOthers(t *testing.T) {
 		n.follow(r, uint64(seq-1), 1, uint64(seq), entry)
 	}
 	err := r.checkLogMayGrow()
-	if !errors.Is(err, datanode.ErrStorageFailed) || !strings.Contains(err.Error(), "no snapshot today") || r.log.Bytes() > limit/2+2*valueBytes {
+	if !errors.Is(err, datanode.ErrStorageFailed) || !strings.Contains(err.Error(), "no snapshot today") || r.log.Bytes() > limit*5/8+2*valueBytes {
 		t.Fatalf("with a log of %d bytes: %v", r.log.Bytes(), err)
 	}
 	broken.set("Snapshot", nil)
-	r.retention.failedSave.Store(&failedSave{err: err}) // its pause is over
+	r.saves.failed.Store(&failedSave{err: err}) // its pause is over
 	n.must(n.storage.shortenLog())
 	n.storage.budget.saves.Wait()
 	n.must(r.checkLogMayGrow())

@@ -29,11 +29,11 @@ func (c *byteCounter) Write(p []byte) (int, error) {
 func (s *storage) shrinkStates(ctx context.Context) {
 	for sleep.For(ctx, measureInterval) {
 		for _, r := range s.intact() {
-			var took time.Duration
-			_ = r.withTurn(func() error { // a stopped replica keeps its files
-				took = r.backend.(*memoryBackend).shrink()
-				return nil
-			})
+			if !r.turn.TryAcquire(1) {
+				continue
+			}
+			took := r.backend.(*memoryBackend).shrink()
+			r.turn.Release(1)
 			if took > 0 && !sleep.For(ctx, measurePauseFactor*took) {
 				return
 			}
@@ -46,7 +46,7 @@ func (s *storage) shrinkStates(ctx context.Context) {
 func (b *memoryBackend) shrink() time.Duration {
 	r := b.r
 	stored := b.fileBytes.Load() + b.logBytes.Load()
-	if stored < minShrinkBytes || b.measuredSeq == r.applied().Seq || r.LogEnd().Seq == 0 || r.mayNeedPreviousBuild() {
+	if r.ctx.Err() != nil || stored < minShrinkBytes || b.measuredSeq == r.applied().Seq || r.LogEnd().Seq == 0 || r.mayNeedPreviousBuild() {
 		return 0
 	}
 	b.measuredSeq = r.applied().Seq

@@ -57,7 +57,7 @@ func newMetrics() *metrics {
 		appliedEntries:     counter("applied_entries_total", "Log entries applied to state machines."),
 		pacedGroups:        counter("paced_groups_total", "Groups of writes that were delayed to share syncs and messages."),
 		sentSnapshotBytes:  counter("snapshot_sent_bytes_total", "Bytes of the snapshots sent to other datanodes."),
-		sentCatchUpBytes:   counter("catch_up_sent_bytes_total", "Bytes of the log entries sent to followers that writes don't wait for."),
+		sentCatchUpBytes:   counter("catch_up_sent_bytes_total", "Bytes of the log entries that have reached followers outside the in-sync set."),
 		installedSnapshots: counter("snapshots_installed_total", "Snapshots received from other datanodes."),
 		damagedReplicas:    counter("damaged_replicas_total", "Replicas that could not be opened, or were stopped because of damage."),
 		damagedFiles:       counter("file_damages_total", "Damage found in the log at the start, or in a file that an intact state has replaced."),

@@ -39,7 +39,12 @@ func (r *replica) savePrepared(header *datanodepb.SnapshotHeader, writeData func
 		return r.saveEncoded(data.Bytes())
 	}
 	// The epoch is random, because the log takes entries with the same position to be equal.
-	return r.log.Append(datanode.Position{}, []*datanodepb.Entry{{Epoch: preparedEpoch | rand.Uint64(), Value: data.Bytes()}})
+	err := r.log.TryAppend(datanode.Position{}, []*datanodepb.Entry{{Epoch: preparedEpoch | rand.Uint64(), Value: data.Bytes()}})
+	if errors.Is(err, sharedlog.ErrFull) { // the sources are held, and can't make room
+		r.countPrepared(0)
+		return r.saveEncoded(data.Bytes())
+	}
+	return err
 }
 
 // countPrepared sets the bytes that the replica must write after the switch, and returns their sum

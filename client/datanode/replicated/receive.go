@@ -6,6 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/internal/outcomes"
@@ -14,12 +17,26 @@ import (
 )
 
 // Append stores entries of the leader, and applies committed ones.
-func (s *service) Append(ctx context.Context, request *datanodepb.AppendRequest) (resp *datanodepb.AppendResponse, err error) {
+func (s *service) Append(ctx context.Context, request *datanodepb.AppendRequest) (*datanodepb.AppendResponse, error) {
 	if request.GetBuild() == "" {
 		if err := s.admitLegacyLeader(ctx, request.GetRoute()); err != nil {
 			return nil, datanode.ToGRPC(err)
 		}
 	}
+	for began := time.Now(); ; {
+		resp, err := s.follow(ctx, request)
+		if err != nil || resp.GetAck() == nil || resp.GetAck().GetLogSequence() >= request.GetPreviousSequence()+uint64(len(request.GetEntries())) {
+			return resp, datanode.ToGRPC(err)
+		}
+		// The log has had no room. The replica has learned the commit of its earlier entries, so it
+		// can free them.
+		if err := s.storage.logs.AwaitRoom(int64(proto.Size(request)), sharedlog.RoomTimeout); err != nil || time.Since(began) > sharedlog.RoomTimeout {
+			return nil, datanode.ToGRPC(sharedlog.ErrFull)
+		}
+	}
+}
+
+func (s *service) follow(ctx context.Context, request *datanodepb.AppendRequest) (resp *datanodepb.AppendResponse, err error) {
 	var r *replica
 	ack, err := s.node.Follow(ctx, request.GetRoute(), func(found *replica) (bytes int, err error) {
 		for _, e := range request.GetEntries() {
@@ -30,11 +47,12 @@ func (s *service) Append(ctx context.Context, request *datanodepb.AppendRequest)
 		return bytes, err
 	})
 	if err != nil || resp.Ack == nil {
-		return resp, datanode.ToGRPC(err)
+		return resp, err
 	}
-	resp.Ack.Incarnation, resp.Ack.SchemaVersion = ack.GetIncarnation(), ack.GetSchemaVersion()
+	resp.Ack.Incarnation = ack.GetIncarnation()
+	resp.Ack.SchemaVersion = ack.GetSchemaVersion()
 	if err := r.completeAppend(request, resp); err != nil {
-		return nil, datanode.ToGRPC(err)
+		return nil, err
 	}
 	return resp, nil
 }
@@ -120,7 +138,11 @@ func (r *replica) storeEntries(request *datanodepb.AppendRequest) (*datanodepb.A
 			return &datanodepb.AppendResponse{NeedsSnapshot: true}, nil
 		}
 		r.noteEntriesToConfirm(match.Seq, entries)
-		if err := r.log.Append(match, entries); err != nil {
+		err := r.log.TryAppend(match, entries)
+		if errors.Is(err, sharedlog.ErrFull) { // the Ack shows that
+			err = r.log.TryAppend(match, nil)
+		}
+		if err != nil {
 			return nil, err
 		}
 		match = r.LogEnd()
@@ -184,6 +206,8 @@ func (s *service) Install(stream datanodepb.Replication_InstallServer) error {
 func (r *replica) install(end datanode.Position, epoch uint64, replace func() error) error {
 	r.tailMu.Lock()
 	defer r.tailMu.Unlock()
+	r.setInstalling(true)
+	defer r.setInstalling(false)
 	if r.unblocks(end) {
 		return r.replaceState(replace)
 	}
@@ -209,7 +233,6 @@ func (r *replica) replaceState(replace func() error) error {
 	}
 	if r.blocked.Swap(blocked) != nil && blocked == nil {
 		r.logger.Info("the region leader's snapshot has unblocked the replica")
-		r.giveUpLog()
 	}
 	r.s.metrics.installedSnapshots.Inc()
 	return nil

@@ -91,6 +91,7 @@ type replica struct {
 	// checkpointSeq is the last entry of the durable state.
 	checkpointSeq atomic.Uint64
 	retention     retention
+	saves         saveStatus
 	// preparedBytes is the size of the prepared snapshot in the replica's log, or 0.
 	preparedBytes atomic.Int64
 

@@ -1,20 +1,15 @@
 package replicated
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/metasrv/metasrv/client/datanode"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
-
-// saveRetryPause follows a failed checkpoint.
-const saveRetryPause = 5 * time.Second
 
 // retention says who needs the log of a replica. Each needs the entries after a sequence number.
 type retention struct {
@@ -32,15 +27,9 @@ type retention struct {
 	replicatedSeq atomic.Uint64
 	// catchUps counts the copies to followers that are running.
 	catchUps atomic.Int32
-
-	// saving is true during a checkpoint for the log's budget. failedSave is nil after a success.
-	saving     atomic.Bool
-	failedSave atomic.Pointer[failedSave]
-}
-
-type failedSave struct {
-	err     error
-	retryAt time.Time
+	// installing is true while the log must stay as it is, because a snapshot may be older than the
+	// checkpoint.
+	installing bool
 }
 
 // keepForFollower keeps the log after seq for a follower of the leadership that route belongs to.
@@ -168,9 +157,16 @@ func (r *replica) releaseLog() {
 
 // releaseThrough releases the saved entries up to seq. k.mu is held.
 func (r *replica) releaseThrough(seq uint64) {
-	if r.ctx.Err() == nil && r.LogEnd().Seq > 0 { // a target keeps its header
+	if r.ctx.Err() == nil && !r.retention.installing && r.LogEnd().Seq > 0 { // a target keeps its header
 		r.log.Release(min(seq, r.checkpointSeq.Load()))
 	}
+}
+
+// setInstalling starts or ends the installation of a snapshot.
+func (r *replica) setInstalling(installing bool) {
+	r.retention.mu.Lock()
+	defer r.retention.mu.Unlock()
+	r.retention.installing = installing
 }
 
 // releaseSaved is releaseLog without the lag behind the checkpoint.
@@ -183,17 +179,16 @@ func (r *replica) releaseSaved() {
 
 // mayNeedPreviousBuild is true until the program has shown that it can apply the log.
 func (r *replica) mayNeedPreviousBuild() bool {
-	return r.blocked.Load() != nil || r.applied().Seq < r.replayThrough
+	return r.blocked.Load() != nil || r.applied().Seq < min(r.replayThrough, r.LogEnd().Seq)
 }
 
 // savableSeq returns the last entry that a checkpoint would free, if no others needed it. k.mu is
 // held.
 func (r *replica) savableSeq() uint64 {
-	failed := r.retention.failedSave.Load()
 	switch {
 	case r.LogEnd().Seq == 0:
 		return 0
-	case r.mayNeedPreviousBuild(), failed != nil && time.Now().Before(failed.retryAt):
+	case r.mayNeedPreviousBuild(), r.whyStuck() != nil:
 		return min(r.retention.ownSeq, r.checkpointSeq.Load())
 	}
 	return r.applied().Seq
@@ -227,32 +222,4 @@ func (r *replica) giveUpLog() {
 	r.retention.mu.Lock()
 	defer r.retention.mu.Unlock()
 	r.releaseThrough(r.retention.ownSeq)
-}
-
-// needsAnotherSave reports whether the log can't grow, and its failed checkpoint is due again.
-func (r *replica) needsAnotherSave() bool {
-	failed := r.retention.failedSave.Load()
-	return failed != nil && time.Now().After(failed.retryAt) && r.blocked.Load() == nil && !r.s.storage.mayGrow(r.log)
-}
-
-// noteSave records the result of a checkpoint.
-func (r *replica) noteSave(err error) {
-	if err == nil || r.ctx.Err() != nil {
-		r.retention.failedSave.Store(nil)
-	} else if r.retention.failedSave.Swap(&failedSave{err, time.Now().Add(saveRetryPause)}) == nil {
-		r.logger.Error("the state was not saved, so the log can't be shortened", "error", err)
-	}
-}
-
-// checkLogMayGrow returns an error if the replica can't shorten its log, and has used its share.
-func (r *replica) checkLogMayGrow() error {
-	blocked := r.checkNotBlocked()
-	failed := r.retention.failedSave.Load()
-	switch {
-	case blocked == nil && failed == nil, r.s.storage.mayGrow(r.log):
-		return nil
-	case blocked != nil:
-		return blocked
-	}
-	return fmt.Errorf("%w: region %s can't save its state, and has used its share of the log: %w", datanode.ErrStorageFailed, r.info.Region, failed.err)
 }

@@ -110,9 +110,6 @@ func (s *sender) sendEntries(ctx context.Context, after uint64) (*datanodepb.App
 	if err != nil {
 		return nil, err
 	}
-	if !s.Required && len(request.GetEntries()) > 0 {
-		s.r.s.metrics.sentCatchUpBytes.Add(float64(proto.Size(request)))
-	}
 	resp := &datanodepb.AppendResponse{}
 	err = s.r.s.streams.Invoke(ctx, s.conn, request, resp)
 	if err == nil {
@@ -122,6 +119,9 @@ func (s *sender) sendEntries(ctx context.Context, after uint64) (*datanodepb.App
 	}
 	if err != nil {
 		return nil, err
+	}
+	if !s.Required && len(request.GetEntries()) > 0 {
+		s.r.s.metrics.sentCatchUpBytes.Add(float64(proto.Size(request)))
 	}
 	s.known.build = resp.GetBuild()
 	s.known.versions = new(datanode.DataVersionsOf(resp.GetDataVersions()))

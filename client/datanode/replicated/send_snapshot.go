@@ -56,31 +56,30 @@ func (s *sender) sendSnapshotWhenDue(ctx context.Context) (seq uint64, err error
 	if err := cmp.Or(s.checkSnapshotIsUsable(), s.lag.snapshots.checkIsDue()); err != nil {
 		return 0, err
 	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	// The follower's place comes first, because an outgoing snapshot never waits for another queue.
 	admitted, err := s.awaitAdmission(ctx, int(s.r.backend.snapshotBytes()), true)
 	if err != nil {
 		return 0, err
 	}
-	defer admitted.end()
 	release, err := s.r.enqueue(ctx, copyqueue.Outgoing, 0, copyqueue.Forever)
 	if err != nil {
 		return 0, err
 	}
-	defer release()
+	context.AfterFunc(ctx, release)                   // also if the program hangs
 	if err := s.checkSnapshotIsUsable(); err != nil { // the wait may have been long
 		return 0, err
 	}
 	began := time.Now()
-	seq, err = s.sendSnapshot(ctx, admitted.response)
+	seq, err = s.sendSnapshot(ctx, cancel, admitted.response)
 	s.lag.snapshots.count(time.Since(began), err)
 	return seq, err
 }
 
-// sendSnapshot sends the state, and returns its last entry. admitted is nil for a follower of
-// release 0.4.0, which doesn't limit its bandwidth by itself.
-func (s *sender) sendSnapshot(ctx context.Context, admitted *datanodepb.AdmitResponse) (seq uint64, err error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+// sendSnapshot sends the state, and returns its last entry. It calls cancel if it stalls. admitted
+// is nil for a follower of release 0.4.0, which doesn't limit its bandwidth by itself.
+func (s *sender) sendSnapshot(ctx context.Context, cancel func(), admitted *datanodepb.AdmitResponse) (seq uint64, err error) {
 	stalled := time.AfterFunc(sendTimeout, cancel)
 	defer stalled.Stop()
 	w := &partWriter{ctx: ctx}

@@ -26,8 +26,8 @@ const (
 	logDir      = "log"
 	engineDir   = "engine"
 	journalFile = "outcomes"
-	// A segment has maxSegmentBytes, or this fraction of the log's limit.
-	maxSegmentBytes, segmentsPerLimit = 16 << 20, 32
+	// maxSegmentBytes is the size of a segment of a large log.
+	maxSegmentBytes = 16 << 20
 	// The file of the outcomes is rewritten after maxJournalGrowth, or this fraction of the disk.
 	maxJournalGrowth, journalGrowthsPerDisk = 8 << 20, 256
 	// maintenanceInterval is the pause between two rounds of each background job.
@@ -43,9 +43,8 @@ type storage struct {
 	engine  *sharedEngine
 	logger  *slog.Logger
 	// diskUsage measures the folder's file system.
-	diskUsage    func() datanode.DiskUsage
-	budget       *logBudget
-	segmentBytes int64
+	diskUsage func() datanode.DiskUsage
+	budget    *logBudget
 	// dataVersion is the highest one that a replica has stored.
 	dataVersion atomic.Uint64
 	// preparedBytes is the size of the snapshots in the logs of targets, up to preparedLimit.
@@ -63,9 +62,8 @@ type storage struct {
 func (s *service) openStorage(folder *datanode.Folder, cfg Config) (*storage, error) {
 	disk := int64(cmp.Or(s.diskUsage(folder).Total, math.MaxInt64))
 	budget := newLogBudget(cfg, disk)
-	segmentBytes := min(maxSegmentBytes, budget.maxBytes/segmentsPerLimit, budget.engine.logBytes/4)
 	logs, err := sharedlog.Open(sharedlog.Config{
-		Dir: filepath.Join(folder.Path(), logDir), SegmentBytes: segmentBytes,
+		Dir: filepath.Join(folder.Path(), logDir), SegmentBytes: min(maxSegmentBytes, budget.engine.logBytes/4),
 		Logger: s.logger,
 		OnSync: func(bytes int, took time.Duration) error {
 			s.metrics.observeSync(bytes, took)
@@ -76,11 +74,11 @@ func (s *service) openStorage(folder *datanode.Folder, cfg Config) (*storage, er
 		return nil, err
 	}
 	s.metrics.damagedFiles.Add(float64(logs.Findings()))
-	st := &storage{folder: folder, logs: logs, logger: s.logger, budget: budget, segmentBytes: segmentBytes, replicas: map[sharedlog.ID]*replica{}}
+	st := &storage{folder: folder, logs: logs, logger: s.logger, budget: budget, replicas: map[sharedlog.ID]*replica{}}
 	st.diskUsage = func() datanode.DiskUsage { return s.diskUsage(folder) }
 	budget.engine.markedAt = -logs.LiveBytes()
 	budget.limit.Store(budget.maxBytes)
-	st.preparedLimit = min(maxPreparedLimit, disk/preparedLimitsPerDisk)
+	st.preparedLimit = min(maxPreparedLimit, disk/preparedLimitsPerDisk, budget.maxBytes/4)
 	st.journal, err = outcomes.Open(outcomes.Config{
 		Path: filepath.Join(folder.Path(), journalFile), MinRewriteBytes: min(maxJournalGrowth, disk/journalGrowthsPerDisk), Exists: logs.Has, Logger: s.logger,
 	})
@@ -156,6 +154,12 @@ func (s *storage) remove(r *replica) {
 		delete(s.replicas, r.id())
 		r.log.SetClaimed(false)
 	}
+}
+
+func (s *storage) replicaCount() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.replicas)
 }
 
 // intact returns the open replicas without damage.

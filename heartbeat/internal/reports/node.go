@@ -28,7 +28,7 @@ type Node struct {
 	// Program is what the process runs, and Blocked has the replicas whose logs it can't apply.
 	Program nodehealth.Program
 	Blocked nodehealth.BlockedReplicas
-	// Copies is nil unless copies to the node run, wait or fail.
+	// Copies is nil unless copies to the node run, wait or fail, or its log is full.
 	Copies *nodehealth.Copies
 	// Stranded has the replicas that can't leave a damaged storage engine.
 	Stranded []*metasrvpb.StrandedReplica

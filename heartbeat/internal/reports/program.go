@@ -18,7 +18,7 @@ func (n *Node) RecordProgram(node metasrv.NodeID, req *metasrvpb.HeartbeatReques
 	}
 	if req.GetNodeStat() != nil || req.GetProgram() != nil {
 		n.Blocked = n.Program.BlockedIn(node, req.GetProgram())
-		n.Copies = nodehealth.CopiesIn(node, req.GetProgram().GetCopies())
+		n.Copies = nodehealth.CopiesIn(node, req.GetProgram())
 		stranded := req.GetProgram().GetStranded()
 		n.Stranded = slices.Clone(stranded[:min(len(stranded), maxStranded)])
 	}

@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	// zeroBytes is how far the file is extended with zeros after a write below smallWriteBytes.
-	zeroBytes, smallWriteBytes = 128 << 10, 16 << 10
-	pageBytes                  = 4 << 10
+	// maxZeroBytes is how far the file is extended with zeros after a write below smallWriteBytes.
+	maxZeroBytes, smallWriteBytes = 128 << 10, 16 << 10
+	pageBytes                     = 4 << 10
 )
 
 // appendFile is the file of the newest segment. It writes zeros ahead of small writes, because a
@@ -20,6 +20,8 @@ type appendFile struct {
 	*os.File
 	// The last write began at lastOffset, and ended at end. length includes the zeros.
 	lastOffset, end, length int64
+	// zeroBytes replaces maxZeroBytes.
+	zeroBytes int64
 }
 
 func (f *appendFile) WriteAt(p []byte, offset int64) (int, error) {
@@ -39,7 +41,7 @@ func (f *appendFile) WriteAt(p []byte, offset int64) (int, error) {
 // sync may write as a whole.
 func (f *appendFile) extend() error {
 	zeros := make([]byte, pageBytes)
-	for end := f.length + zeroBytes; f.length < end; {
+	for end := f.length + f.zeroBytes; f.length < end; {
 		n, err := f.File.WriteAt(zeros[f.length%pageBytes:], f.length)
 		if err != nil {
 			return err

@@ -49,7 +49,7 @@ func (s *Store) Compact() (damaged map[ID]Damage, err error) {
 func (s *Store) endNewestSegment() error {
 	s.mu.Lock()
 	f := s.segments[s.newest]
-	ends := f != nil && (f.live == 0 && f.size >= s.cfg.SegmentBytes/8 || f.size >= s.cfg.SegmentBytes && s.isUnderPressure())
+	ends := f != nil && (f.live == 0 && f.size >= s.segmentBytes()/8 || f.size >= s.segmentBytes() && s.isUnderPressure())
 	s.mu.Unlock()
 	if !ends {
 		return nil
@@ -71,14 +71,20 @@ func (s *Store) moveAll(moves []move, damaged map[ID]Damage) error {
 	return nil
 }
 
-// deletable returns the ended segments that no unclaimed log may need. s.mu is held.
-func (s *Store) deletable() (files []*segmentFile) {
-	kept := uint32(0)
+// lastFrozen returns the id of the last segment that is kept for a log that has not been claimed
+// yet, or 0. s.mu is held.
+func (s *Store) lastFrozen() uint32 {
 	for _, l := range s.logs {
-		if !l.claimed {
-			kept = s.recovered
+		if l.unopened {
+			return s.recovered
 		}
 	}
+	return 0
+}
+
+// deletable returns the ended segments that are not frozen. s.mu is held.
+func (s *Store) deletable() (files []*segmentFile) {
+	kept := s.lastFrozen()
 	for id, f := range s.segments {
 		if id > kept && id != s.newest {
 			files = append(files, f)
@@ -141,7 +147,7 @@ func (s *Store) sparseSegments() (ids []uint32) {
 		eighths = 7
 	}
 	sparse := slices.DeleteFunc(s.deletable(), func(f *segmentFile) bool {
-		return f.live == 0 || f.live >= max(f.size*eighths/8, s.cfg.SegmentBytes/64)
+		return f.live == 0 || f.live >= max(f.size*eighths/8, s.segmentBytes()/64)
 	})
 	slices.SortFunc(sparse, func(a, b *segmentFile) int { return cmp.Compare(a.live*b.size, b.live*a.size) })
 	for _, f := range sparse[:min(len(sparse), maxMovedSegments)] {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"sort"
 	"sync/atomic"
+	"time"
 
 	"github.com/metasrv/metasrv/client/datanode"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
@@ -79,6 +80,16 @@ func (l *Log) BytesThrough(seq uint64) (bytes int64) {
 	return bytes
 }
 
+// BytesAfter returns what would be left after a Release of the entries up to seq.
+func (l *Log) BytesAfter(seq uint64) (bytes int64) {
+	l.s.mu.Lock()
+	defer l.s.mu.Unlock()
+	for _, c := range l.chunks[l.find(seq+1):] {
+		bytes += int64(c.at.size)
+	}
+	return bytes
+}
+
 // EndLost reports whether damage may have removed entries after End. That lasts until a write.
 func (l *Log) EndLost() bool {
 	l.s.mu.Lock()
@@ -86,8 +97,8 @@ func (l *Log) EndLost() bool {
 	return l.endLost
 }
 
-// SetClaimed says whether an open replica uses the log. While a log is unclaimed, the segments of
-// earlier processes are kept, because they may be all that is left of it.
+// SetClaimed says whether an open replica uses the log. Until each log of an earlier process has
+// been claimed, the segments of that process are kept, because they may be all that is left of it.
 func (l *Log) SetClaimed(claimed bool) {
 	l.s.mu.Lock()
 	defer l.s.mu.Unlock()
@@ -126,19 +137,28 @@ func (l *Log) position(seq uint64) (p datanode.Position, ok bool) {
 }
 
 // Append durably replaces all entries after previous, which the log must have. It adds missing
-// checksums, and returns ErrDamaged for a wrong one.
+// checksums, and returns ErrDamaged for a wrong one. It waits for room, or returns ErrFull.
 func (l *Log) Append(previous datanode.Position, entries []*datanodepb.Entry) error {
+	return l.append(previous, entries, RoomTimeout)
+}
+
+// TryAppend is like Append, but doesn't wait for room.
+func (l *Log) TryAppend(previous datanode.Position, entries []*datanodepb.Entry) error {
+	return l.append(previous, entries, 0)
+}
+
+func (l *Log) append(previous datanode.Position, entries []*datanodepb.Entry, patience time.Duration) error {
 	if len(entries) == 0 && previous == l.End() {
 		return nil
 	}
 	if err := checkEntries(previous.Seq, entries); err != nil {
 		return err
 	}
-	return l.write(splitIntoRecords(l.id, previous, entries))
+	return l.write(splitIntoRecords(l.id, previous, entries), patience)
 }
 
 // Reset durably makes end the end of the log. If the log lacks it, all entries are removed.
-func (l *Log) Reset(end datanode.Position) error { return l.write(splitIntoRecords(l.id, end, nil)) }
+func (l *Log) Reset(end datanode.Position) error { return l.write(splitIntoRecords(l.id, end, nil), 0) }
 
 // add updates the index for a stored record. s.mu is held.
 func (l *Log) add(r *record) {

@@ -158,7 +158,6 @@ func (l *Log) rebuild(found *foundLog) {
 	slices.SortStableFunc(found.records, func(a, b foundRecord) int { return cmp.Compare(a.serial, b.serial) })
 	l.start, l.serial, l.endLost = found.records[len(found.records)-1].last, found.serial, found.endLost
 	l.end.Store(new(l.start))
-	l.unopened = true
 	for _, r := range slices.Backward(found.records) {
 		if r.last.Epoch == l.start.Epoch && r.previous.Seq < l.start.Seq && l.start.Seq <= r.last.Seq {
 			l.chunks, l.start = append(l.chunks, chunk{l.start, r.at}), r.previous

@@ -7,8 +7,17 @@ import (
 	"github.com/metasrv/metasrv/client/datanode"
 )
 
-// roomTimeout is how long an Append waits until it fits within the limit.
-const roomTimeout = 5 * time.Second
+const (
+	// RoomTimeout is how long an Append waits until it fits within the limit.
+	RoomTimeout = 5 * time.Second
+	// A segment has at most this fraction of the limit.
+	segmentsPerLimit = 32
+	// frameBytes surround a record: a header, padding, and the end of a batch.
+	frameBytes = 3 * frameHeaderBytes
+)
+
+// ErrFull means that entries don't fit within the limit.
+var ErrFull = fmt.Errorf("%w: the node's log is at its limit", datanode.ErrStorageFailed)
 
 // space keeps the files of a Store within its limit. Store.mu guards it.
 type space struct {
@@ -21,7 +30,11 @@ type space struct {
 	appended int64
 	// reserved is for the appends that are being stored, and wanted for those that wait for room.
 	reserved, wanted int64
-	pressure         chan struct{}
+	// pressure was last signalled when appended was signalledAt.
+	pressure    chan struct{}
+	signalledAt int64
+	// refusedAt is when an append has last waited in vain.
+	refusedAt time.Time
 	// freed is closed and replaced when an append may have got room.
 	freed chan struct{}
 }
@@ -40,20 +53,19 @@ type Usage struct {
 	Appended int64
 	// Records is the number of records in use, each of which has an index entry in memory.
 	Records int64
+	// RefusedAt is when an append has last waited in vain for room.
+	RefusedAt time.Time
 }
 
 // Usage returns the current Usage.
 func (s *Store) Usage() Usage {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	u := Usage{Files: s.files, Pending: s.reserved + s.wanted, Appended: s.appended, Records: s.records}
-	freezes := false
-	for _, l := range s.logs {
-		freezes = freezes || l.unopened
-	}
+	u := Usage{Files: s.files, Pending: s.reserved + s.wanted, Appended: s.appended, Records: s.records, RefusedAt: s.refusedAt}
+	frozen := s.lastFrozen()
 	for id, f := range s.segments {
 		u.Total += f.size
-		if freezes && id <= s.recovered {
+		if id <= frozen {
 			u.Frozen += f.length
 			u.Live += f.length
 		} else if f.live > 0 {
@@ -74,8 +86,10 @@ func (s *Store) LiveBytes() int64 {
 func (s *Store) SetLimit(bytes int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if bytes > s.limit {
+		s.wakeWrites()
+	}
 	s.limit = bytes
-	s.wakeWrites()
 }
 
 // Pressure gets a value when an Append brings the Store near its limit, and Compact should follow.
@@ -83,6 +97,18 @@ func (s *Store) Pressure() <-chan struct{} { return s.pressure }
 
 // PressureBytes returns the size of the files from which a Store with that limit is under pressure.
 func PressureBytes(limit int64) int64 { return limit / 8 * 7 }
+
+// FullBytes returns the size of the files from which appends wait. The rest of the limit is for the
+// moves of one segment, and for the zeros after the last write.
+func FullBytes(limit int64) int64 { return limit - 2*(limit/segmentsPerLimit) }
+
+// segmentBytes returns the size at which a new segment begins. s.mu is held.
+func (s *Store) segmentBytes() int64 {
+	if s.limit == 0 {
+		return s.cfg.SegmentBytes
+	}
+	return min(s.cfg.SegmentBytes, s.limit/segmentsPerLimit)
+}
 
 func (s *space) isUnderPressure() bool {
 	return s.limit > 0 && s.files+s.reserved+s.wanted > PressureBytes(s.limit)
@@ -95,30 +121,28 @@ func (s *space) wakeWrites() {
 	}
 }
 
-// fits reports whether an append leaves room for the moves of one segment, and for the zeros after
-// the last write. A write that is larger than the limit is taken when it is alone.
-func (s *Store) fits(bytes int64) bool {
-	used := s.files + s.reserved
-	headroom := s.cfg.SegmentBytes + min(zeroBytes, s.cfg.SegmentBytes)
-	return s.limit == 0 || used+bytes+headroom <= s.limit || s.reserved == 0 && used <= 2*s.cfg.SegmentBytes
+// fits reports whether an append need not wait. One that is nearly as large as the limit, or larger,
+// is taken when it is alone.
+func (s *space) fits(bytes int64) bool {
+	return s.limit == 0 || s.files+s.reserved+bytes <= FullBytes(s.limit) || s.reserved == 0 && s.files <= s.limit/4
 }
 
-// reserve waits until records fit within the limit. The caller must call release once they are
-// stored.
-func (s *Store) reserve(records []record) (release func(), err error) {
-	const frameBytes = 3 * frameHeaderBytes // a header, padding, and the end of a batch
+// reserve waits for up to patience until records fit within the limit. The caller must call release
+// once they are stored.
+func (s *Store) reserve(records []record, patience time.Duration) (release func(), err error) {
 	var bytes int64
 	for i := range records {
 		bytes += int64(len(records[i].data)) + frameBytes
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.fits(bytes) && !s.awaitRoom(bytes) {
-		return nil, fmt.Errorf("%w: the node's log stays at its limit of %d bytes, because its replicas don't save their states in time",
-			datanode.ErrStorageFailed, s.limit)
+	if !s.awaitRoom(bytes, patience) {
+		return nil, ErrFull
 	}
 	s.reserved += bytes
-	s.signalPressure()
+	if s.appended-s.signalledAt >= s.limit/64 {
+		s.signalPressure()
+	}
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -127,30 +151,48 @@ func (s *Store) reserve(records []record) (release func(), err error) {
 	}, nil
 }
 
+// AwaitRoom waits for up to patience until a TryAppend of entries with that many bytes would fit,
+// or returns ErrFull.
+func (s *Store) AwaitRoom(bytes int64, patience time.Duration) error {
+	const headerBytes = 128 // of a record, at most
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.awaitRoom(bytes+headerBytes, patience) {
+		return ErrFull
+	}
+	return nil
+}
+
 // awaitRoom reports whether bytes have come to fit in time. s.mu is held.
-func (s *Store) awaitRoom(bytes int64) bool {
+func (s *Store) awaitRoom(bytes int64, patience time.Duration) bool {
+	if fits := s.fits(bytes); fits || patience == 0 {
+		return fits
+	}
 	s.wanted += bytes
 	defer func() { s.wanted -= bytes }()
-	timeout := time.NewTimer(roomTimeout)
+	timeout := time.NewTimer(patience)
 	defer timeout.Stop()
-	for expired := false; !expired && !s.fits(bytes); {
+	for !s.fits(bytes) {
 		s.signalPressure()
 		freed := s.freed
 		s.mu.Unlock()
 		select {
 		case <-freed:
+			s.mu.Lock()
 		case <-timeout.C:
-			expired = true
+			s.mu.Lock()
+			s.refusedAt = time.Now()
+			return false
 		}
-		s.mu.Lock()
 	}
-	return s.fits(bytes)
+	return true
 }
 
 func (s *space) signalPressure() {
 	if !s.isUnderPressure() {
 		return
 	}
+	s.signalledAt = s.appended
 	select {
 	case s.pressure <- struct{}{}:
 	default:

@@ -78,6 +78,7 @@ func (s *Store) Get(id ID) *Log {
 	defer s.mu.Unlock()
 	if s.logs[id] == nil {
 		s.logs[id] = newLog(s, id)
+		s.logs[id].unopened = true
 	}
 	return s.logs[id]
 }

@@ -25,7 +25,8 @@ type write struct {
 
 var errStoreBatch = errors.New("this write stores the next batch")
 
-func (l *Log) write(records []record) error {
+// write stores records. If they have entries, it waits for up to patience until these have room.
+func (l *Log) write(records []record, patience time.Duration) error {
 	l.s.mu.Lock()
 	for i := range records {
 		l.s.serial++
@@ -42,7 +43,7 @@ func (l *Log) write(records []record) error {
 		}
 	}
 	if records[0].count > 0 {
-		release, err := l.s.reserve(records)
+		release, err := l.s.reserve(records, patience)
 		if err != nil {
 			return err
 		}
@@ -122,11 +123,15 @@ func (s *Store) takeBatch() (batch []*write, records []*record, bytes int) {
 
 // appendRecords only begins a segment if there are no records.
 func (s *Store) appendRecords(records []*record) error {
-	if len(records) == 0 || !s.writer.usable() || s.writer.file.size >= s.cfg.SegmentBytes {
+	s.mu.Lock()
+	segmentBytes := s.segmentBytes()
+	s.mu.Unlock()
+	if len(records) == 0 || !s.writer.usable() || s.writer.file.size >= segmentBytes {
 		if err := s.startSegment(); err != nil {
 			return err
 		}
 	}
+	s.writer.tail.zeroBytes = min(maxZeroBytes, segmentBytes)
 	return s.writer.append(s.nextIndex, records)
 }
 
