@@ -56,20 +56,25 @@ func (f mainFile) truncate(size int64, truncate func() error) error {
 
 // sync ends a checkpoint of the whole log. SQLite may then delete the log with its last commit.
 func (f mainFile) sync(sync func() error) error {
-	f.mu.Lock()
-	file := f.file
-	err := f.damage()
-	if err == nil {
-		err = f.store(make([]byte, commitBytes), 0)
-	}
-	f.mu.Unlock()
-	if err == nil && file != nil {
-		err = file.Sync()
-	}
-	if err != nil {
+	if err := f.clearCommit(); err != nil {
 		return err
 	}
 	return sync()
+}
+
+// clearCommit erases the stored commit, and syncs the file of the checksums.
+func (d *database) clearCommit() error {
+	d.mu.Lock()
+	file := d.file
+	err := d.damage()
+	if err == nil {
+		err = d.store(make([]byte, commitBytes), 0)
+	}
+	d.mu.Unlock()
+	if err != nil || file == nil {
+		return err
+	}
+	return file.Sync()
 }
 
 // walFile is the checker of a write-ahead log.

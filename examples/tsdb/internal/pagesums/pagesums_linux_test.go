@@ -3,15 +3,21 @@ package pagesums_test
 import (
 	"database/sql"
 	"errors"
+	"io/fs"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"syscall"
 	"testing"
+	"testing/fstest"
 
-	_ "modernc.org/sqlite" // the driver
+	"modernc.org/sqlite"
+	sqlitelib "modernc.org/sqlite/lib"
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/fulldisk"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/pagesums"
+	"github.com/metasrv/metasrv/internal/devtools/filedamage"
+	"github.com/metasrv/metasrv/internal/devtools/seed"
 	"github.com/metasrv/metasrv/internal/devtools/suite"
 )
 
@@ -23,7 +29,7 @@ func must(t *testing.T, err error) {
 }
 
 // openDatabase returns a database without checksums. It has the table t, and a small cache.
-func openDatabase(t *testing.T, path string) (exec func(statement string)) {
+func openDatabase(t *testing.T, path string) (db *sql.DB, exec func(statement string)) {
 	must(t, errors.Join(pagesums.Register(), os.WriteFile(path, nil, 0o600)))
 	db, err := sql.Open("sqlite", path+"?vfs="+pagesums.VFS)
 	must(t, err)
@@ -35,7 +41,7 @@ func openDatabase(t *testing.T, path string) (exec func(statement string)) {
 		must(t, err)
 	}
 	exec("PRAGMA auto_vacuum = INCREMENTAL; PRAGMA journal_mode = WAL; PRAGMA cache_size = 10; CREATE TABLE t (v BLOB)")
-	return exec
+	return db, exec
 }
 
 const (
@@ -48,7 +54,7 @@ func TestDatabaseWorksWithoutSpaceForItsChecksums(t *testing.T) {
 	fulldisk.RunWithMounts(t, func(t *testing.T) {
 		disk := fulldisk.Mount(t, 2)
 		path := filepath.Join(disk, "a.db")
-		exec := openDatabase(t, path)
+		_, exec := openDatabase(t, path)
 		exec(insertRows + "PRAGMA wal_checkpoint; UPDATE t SET v = randomblob(9000) WHERE rowid = 1")
 		filler := filepath.Join(disk, "filler")
 		_ = os.WriteFile(filler, make([]byte, 2<<20), 0o600) // it fills the disk
@@ -64,7 +70,7 @@ func TestDatabaseWorksWithoutSpaceForItsChecksums(t *testing.T) {
 // A transaction that exceeds the cache rewrites its frames. A crash may follow any statement.
 func TestCrashAfterLargeTransactionsIsNoDamage(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a.db")
-	exec := openDatabase(t, path)
+	_, exec := openDatabase(t, path)
 	must(t, pagesums.Complete(t.Context(), path))
 	for _, statement := range []string{
 		"BEGIN;" + insertRows + "UPDATE t SET v = randomblob(9000); COMMIT",
@@ -77,14 +83,84 @@ func TestCrashAfterLargeTransactionsIsNoDamage(t *testing.T) {
 		checkpoint,
 	} {
 		exec(statement)
-		image := t.TempDir()
-		must(t, os.CopyFS(image, os.DirFS(filepath.Dir(path))))
-		db, err := sql.Open("sqlite", filepath.Join(image, "a.db")+"?vfs="+pagesums.VFS)
-		must(t, err)
-		var result string
-		err = db.QueryRowContext(t.Context(), "PRAGMA integrity_check").Scan(&result)
-		if err := errors.Join(err, db.Close(), pagesums.Verify(t.Context(), filepath.Join(image, "a.db"))); err != nil || result != "ok" {
-			t.Errorf("after %s: %q, %v", statement, result, err)
+		if err := checkCopy(t, os.DirFS(filepath.Dir(path))); err != nil {
+			t.Errorf("after %s: %v", statement, err)
 		}
 	}
+}
+
+// checkCopy returns an error unless a copy of the files has an intact a.db.
+func checkCopy(t *testing.T, files fs.FS) error {
+	path := filepath.Join(t.TempDir(), "a.db")
+	must(t, os.CopyFS(filepath.Dir(path), files))
+	db, err := sql.Open("sqlite", path+"?vfs="+pagesums.VFS)
+	must(t, err)
+	var result string
+	err = db.QueryRowContext(t.Context(), "PRAGMA integrity_check").Scan(&result)
+	if err == nil && result != "ok" {
+		err = errors.New(result)
+	}
+	return errors.Join(err, db.Close(), pagesums.Verify(t.Context(), path))
+}
+
+// SQLite syncs a commit before it extends the index of the log. If the disk has no space for the
+// index, SQLite takes the commit back, and later overwrites or deletes its frames.
+func TestCommitWithoutSpaceForItsIndexIsNoDamage(t *testing.T) {
+	suite.E2E(t)
+	fulldisk.RunWithMounts(t, func(t *testing.T) {
+		const diskMegabytes = 20
+		disk := fulldisk.Mount(t, diskMegabytes)
+		path := filepath.Join(disk, "a.db")
+		db, exec := openDatabase(t, path)
+		must(t, pagesums.Complete(t.Context(), path))
+		exec(checkpoint + "PRAGMA cache_size = 10000")
+		_ = os.WriteFile(path+"-wal", make([]byte, diskMegabytes<<20), 0o600) // a long log from before a crash fills the disk
+
+		_, err := db.ExecContext(t.Context(), "INSERT INTO t VALUES (zeroblob(17 << 20))")
+		if e, ok := errors.AsType[*sqlite.Error](err); !ok || e.Code() != sqlitelib.SQLITE_IOERR_SHMSIZE {
+			t.Fatalf("got %v, want no space for the index", err)
+		}
+		exec(checkpoint)
+		must(t, checkCopy(t, os.DirFS(disk)))
+	})
+}
+
+// A power failure during a checkpoint keeps any subset of the sectors that the checkpoint has
+// written, and the earlier or the later size of each file.
+func TestPowerFailureDuringACheckpointIsNoDamage(t *testing.T) {
+	random := rand.New(rand.NewPCG(seed.ForSingleRun(t), 0))
+	dir := t.TempDir()
+	_, exec := openDatabase(t, filepath.Join(dir, "a.db"))
+	must(t, pagesums.Complete(t.Context(), filepath.Join(dir, "a.db")))
+	for _, statement := range []string{
+		insertRows + insertRows,
+		"UPDATE t SET v = randomblob(9000) WHERE rowid % 2 = 0",
+		"DELETE FROM t WHERE rowid < 70; PRAGMA incremental_vacuum",
+		insertRows + "DELETE FROM t; PRAGMA incremental_vacuum;" + insertRows,
+	} {
+		exec(statement)
+		before := filedamage.Read(t, dir)
+		exec("PRAGMA wal_checkpoint")
+		after := filedamage.Read(t, dir)
+		for range 4 {
+			files := fstest.MapFS{}
+			for name := range before {
+				files[name] = &fstest.MapFile{Data: mixSectors(random, before[name], after[name])}
+			}
+			if err := checkCopy(t, files); err != nil {
+				t.Errorf("after %s: %v", statement, err)
+			}
+		}
+	}
+}
+
+// mixSectors takes the size and each sector from one of two versions of a file.
+func mixSectors(random *rand.Rand, versions ...[]byte) []byte {
+	const sectorBytes = 512
+	mixed := make([]byte, len(versions[random.IntN(len(versions))]))
+	for offset := 0; offset < len(mixed); offset += sectorBytes {
+		version := versions[random.IntN(len(versions))]
+		copy(mixed[offset:min(offset+sectorBytes, len(mixed))], version[min(offset, len(version)):])
+	}
+	return mixed
 }

@@ -23,6 +23,7 @@ type (
 	ioFunc       = func(tls *libc.TLS, file, data uintptr, size int32, offset int64) int32
 	truncateFunc = func(tls *libc.TLS, file uintptr, size int64) int32
 	syncFunc     = func(tls *libc.TLS, file uintptr, flags int32) int32
+	shmMapFunc   = func(tls *libc.TLS, file uintptr, region, size, extend int32, outAddress uintptr) int32
 )
 
 func at[T any](address uintptr) *T { return *(**T)(unsafe.Pointer(&address)) }
@@ -136,6 +137,7 @@ func overrideMethods(methods, base *sqlite.Tsqlite3_io_methods) {
 	methods.FxWrite = addressOf[ioFunc](writeFile)
 	methods.FxTruncate = addressOf[truncateFunc](truncateFile)
 	methods.FxSync = addressOf[syncFunc](syncFile)
+	methods.FxShmMap = addressOf[shmMapFunc](mapIndex)
 	methods.FxDeviceCharacteristics = addressOf[fileFunc](describeDevice)
 }
 
@@ -173,6 +175,17 @@ func truncateFile(tls *libc.TLS, file uintptr, size int64) int32 {
 func syncFile(tls *libc.TLS, file uintptr, flags int32) int32 {
 	f := fileAt(file)
 	return codeOf(f.sync(func() error { return errorOf(funcAt[syncFunc](f.base.FxSync)(tls, file, flags)) }))
+}
+
+// mapIndex maps a part of the log's index. If that fails after the sync of a commit, such as on a
+// full disk, SQLite takes the commit back. It may then overwrite or delete the commit's frames.
+func mapIndex(tls *libc.TLS, file uintptr, region, size, extend int32, outAddress uintptr) int32 {
+	f := fileAt(file)
+	code := funcAt[shmMapFunc](f.base.FxShmMap)(tls, file, region, size, extend, outAddress)
+	if code != sqlite.SQLITE_OK && region > 0 { // the first region is mapped before any commit
+		_ = f.database.clearCommit() // code has the cause
+	}
+	return code
 }
 
 // describeDevice makes SQLite read whole pages, also of large values.
