@@ -169,6 +169,40 @@ func compareFolders(t *testing.T, damage filedamage.Damage, got, want inspectedF
 	}
 }
 
+func TestCheckpointOfAnotherRegionIsDamage(t *testing.T) {
+	t.Run("memory", func(t *testing.T) { checkCheckpointOfAnotherRegion(t, inMemory, countersProgram(1<<20)) })
+	t.Run("disk", func(t *testing.T) { checkCheckpointOfAnotherRegion(t, onDisk, fileEngineProgram()) })
+}
+
+func checkCheckpointOfAnotherRegion(t *testing.T, k kind, p program) {
+	simulateWith(t, k, 2, func(t *testing.T, c *cluster) {
+		for key := range 8 {
+			_, err := c.Write(t.Context(), "t", fmt.Sprint("key", key), nil)
+			c.must(err)
+		}
+		time.Sleep(time.Second)
+		c.kill(c.nodes[0])
+		s, err := openWithoutCluster(p, c.nodes[0].dir)
+		c.must(err)
+		replicas := s.storage.intact()
+		for _, r := range replicas {
+			_, err := inspectReplica(r)
+			c.must(err)
+			c.must(r.backend.checkpoint())
+		}
+		c.must(s.close())
+		c.must(os.Rename(replicas[0].path(snapshotFile), replicas[1].path(snapshotFile)))
+
+		s, err = openWithoutCluster(p, c.nodes[0].dir)
+		c.must(err)
+		want := "belongs to region " + replicas[0].info.Region.String()
+		if damage := s.node.State(replicas[1].info.Region).Damage; !strings.Contains(fmt.Sprint(damage), want) {
+			t.Errorf("the damage is %v, want that the file %s", damage, want)
+		}
+		c.must(s.close())
+	})
+}
+
 func TestStatusNamesAFileWithAWrongChecksum(t *testing.T) {
 	simulate(t, 1, func(t *testing.T, c *cluster) {
 		c.count(5, nil)

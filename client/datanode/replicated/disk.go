@@ -224,6 +224,7 @@ func (b *diskBackend) beginCheckpoint() (save func() error) {
 	write := func(w io.Writer) error {
 		header := p.header()
 		header.Machine = uint32(m.slot)
+		header.RegionId = uint64(b.r.info.Region)
 		return encodeSnapshot(w, header, nil)
 	}
 	replace := func(path string) error {
