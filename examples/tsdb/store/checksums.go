@@ -41,7 +41,7 @@ func (s *Store) addChecksumsLoop() {
 			if pagesums.IsComplete(r.path()) {
 				r.hasChecksums.Store(true)
 			} else if s.LastDiskError() == nil {
-				s.addChecksumsInUse(r)
+				r.addChecksumsInUse(s.closed)
 				s.pause(checksumPause)
 			}
 		}
@@ -51,8 +51,9 @@ func (s *Store) addChecksumsLoop() {
 	}
 }
 
-func (s *Store) addChecksumsInUse(r *Replica) {
-	ctx, cancel := context.WithCancel(s.closed)
+// addChecksumsInUse is addChecksums for a replica that may be dropped or replaced meanwhile.
+func (r *Replica) addChecksumsInUse(ctx context.Context) {
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(r.lifetimeContext(), cancel)()
 	_ = r.withFile(func(*sqliteFile) error { // it fails for a replica that is dropped or damaged

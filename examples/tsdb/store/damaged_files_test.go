@@ -1,6 +1,7 @@
 package store_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -150,6 +151,32 @@ func TestFilesOfAReleaseGetChecksums(t *testing.T) {
 
 	flipLast(t, path, "leader_epoch")
 	wantWrongChecksum(t, open(t, dir).Replicas()[0])
+}
+
+// pollingContext calls poll whenever a loop checks whether the context is done.
+type pollingContext struct {
+	context.Context
+	poll func()
+}
+
+func (c pollingContext) Err() error {
+	c.poll()
+	return c.Context.Err()
+}
+
+// The checksums of a large copy take long, and heartbeats must list the replica meanwhile.
+func TestReplicaIsListedWhileItsCopyGetsChecksums(t *testing.T) {
+	t.Parallel()
+	c := startCopied(t, 3, 0)
+	ctx := pollingContext{t.Context(), func() {
+		if _, err := c.store.Replica(region); err != nil {
+			t.Error(err)
+		}
+	}}
+	must(t, c.install(ctx, t, c.snapshot(t)))
+	if !pagesums.IsComplete(filepath.Join(c.folder, c.follower.File())) {
+		t.Error("the copy has no checksums")
+	}
 }
 
 // The files of a crash at each stage of a checkpoint have no damage.

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"encoding/binary"
@@ -230,12 +231,11 @@ func (c *IncomingSnapshot) Install(ctx context.Context, epoch uint64) (*Replica,
 	s.mu.Unlock()
 	fresh, err := c.swapReplica(ctx)
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	delete(s.busyRegions, old.region)
+	s.replicas[old.region] = cmp.Or(fresh, old)
+	s.mu.Unlock()
 	if fresh != nil {
-		s.replicas[old.region] = fresh
-	} else {
-		s.replicas[old.region] = old
+		fresh.addChecksumsInUse(ctx)
 	}
 	return fresh, err
 }
@@ -347,7 +347,6 @@ func (c *IncomingSnapshot) swapReplica(ctx context.Context) (*Replica, error) {
 	}
 	err := c.replaceFile()
 	fresh := newReplica(old.store, old.region, old.id)
-	fresh.addChecksums(ctx)
 	if e := fresh.load(context.WithoutCancel(ctx)); e != nil {
 		fresh.markDamaged(e)
 	}
