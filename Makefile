@@ -444,7 +444,10 @@ planted-faults: ## Check that each strict or shared scenario of metactl check da
 # The example database keeps up to 71 MiB of log.
 .PHONY: conformance
 conformance: programs ## Run metactl check datanode on examples/kv, examples/pebble and examples/tsdb
-	@check() { $(BIN)/metactl check datanode --strict -- $(BIN)/$$1 -id {id} -addr {addr} -dir {dir} -metasrv {metasrv} serve | sed "s/^/$$1\t/"; }
+	@check() {
+	  $(BIN)/metactl check datanode --strict -- \
+	    $(BIN)/$$1 -id {id} -addr {addr} -dir {dir} -metasrv {metasrv} -max-log-bytes 8000000 serve | sed "s/^/$$1\t/"
+	}
 	check kv & kv=$$!
 	check pebble & pebble=$$!
 	$(BIN)/metactl check datanode --shared -- \

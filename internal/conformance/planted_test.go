@@ -110,7 +110,7 @@ func (f fault) buildKV(t *testing.T) []string {
 	if *plantShared {
 		storage = "-store {store}"
 	}
-	return append([]string{program}, strings.Fields("-id {id} -addr {addr} -metasrv {metasrv} "+storage+" serve")...)
+	return append([]string{program}, strings.Fields("-id {id} -addr {addr} -metasrv {metasrv} -max-log-bytes 8000000 "+storage+" serve")...)
 }
 
 // make conformance shows that the examples pass without these faults.

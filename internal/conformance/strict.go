@@ -2,7 +2,8 @@ package conformance
 
 import "fmt"
 
-// DefaultLogMiB is three times the growth of the log between two snapshots of the kit.
+// DefaultLogMiB is three times the growth of the log between two snapshots of the kit. A follower
+// of the kit needs a snapshot after it only with a lower MaxLogBytes.
 const DefaultLogMiB = 12
 
 // strictScenarios ask more of a program than Scenarios, whose demands are released and can't grow.
