@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -52,5 +53,14 @@ func TestSmallCopies(t *testing.T) {
 	wantWait(t, b.WaitReason(4, 5), "in the cluster")
 	if shares, _ := b.BandwidthBySource(); shares[1] != 160 || shares[2] != 160 || shares[4] != 10 {
 		t.Errorf("bandwidths: %v", shares)
+	}
+}
+
+func TestNodesThatCatchUpShareTheBandwidth(t *testing.T) {
+	b := New(&metasrvpb.SchedulerSettings{Copies: 2, CopiesPerNode: 3, CopyBytesPerSecond: 90}, &BandwidthLimiter{}, time.Unix(0, 0))
+	b.AddCopy(1, 2, 0)
+	b.AddCatchUps([]metasrv.NodeID{1, 3})
+	if rates, _ := b.BandwidthBySource(); rates[1] != 60 || rates[3] != 30 || b.CopiesPerNode() != 2 || b.WaitReason(1, 3) != "" {
+		t.Errorf("the rates are %v, a node runs %d copies, and the next copy waits for %q", rates, b.CopiesPerNode(), b.WaitReason(1, 3))
 	}
 }

@@ -103,7 +103,7 @@ func readSnapshot(path string, use snapshotUser) error {
 func (r *replica) checkSnapshotRegion() error {
 	file, err := os.Open(r.path(snapshotFile))
 	if err != nil {
-		return nil //nolint:nilerr // the backend reports it
+		return nil // the backend reports it
 	}
 	defer func() { _ = file.Close() }() // it is only read
 	var region metasrv.RegionID

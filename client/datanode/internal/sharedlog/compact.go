@@ -58,9 +58,12 @@ func (s *Store) endNewestSegment() error {
 }
 
 func (s *Store) moveAll(moves []move, damaged map[ID]Damage) error {
+	s.mu.Lock()
+	maxBytes := uint32(min(moveBytes, s.maxOvershoot()))
+	s.mu.Unlock()
 	for len(moves) > 0 {
 		n := 0
-		for bytes := uint32(0); n < len(moves) && bytes < moveBytes; n++ {
+		for bytes := uint32(0); n < len(moves) && bytes < maxBytes; n++ {
 			bytes += moves[n].at.size
 		}
 		if err := s.move(moves[:n], damaged); err != nil {

@@ -2,6 +2,7 @@ package sharedlog
 
 import (
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/metasrv/metasrv/client/datanode"
@@ -108,6 +109,15 @@ func (s *Store) segmentBytes() int64 {
 		return s.cfg.SegmentBytes
 	}
 	return min(s.cfg.SegmentBytes, s.limit/segmentsPerLimit)
+}
+
+// maxOvershoot limits a batch and the zeros after it, so that a segment can be moved within the
+// limit. s.mu is held.
+func (s *space) maxOvershoot() int {
+	if s.limit == 0 {
+		return math.MaxInt
+	}
+	return int(max(1, s.limit/segmentsPerLimit/4))
 }
 
 func (s *space) isUnderPressure() bool {

@@ -19,6 +19,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/internal/dirsize"
 	"github.com/metasrv/metasrv/internal/devtools/seed"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
@@ -364,5 +365,44 @@ func TestUndeletableSegmentKeepsNoOther(t *testing.T) {
 	f.compact()
 	if paths, _ := filepath.Glob(filepath.Join(f.cfg.Dir, "*.wal")); len(paths) != 2 {
 		t.Errorf("the segments are %v", paths)
+	}
+}
+
+// Some logs keep their entries for longer, so the segments must be compacted.
+func TestFilesStayWithinTheLimit(t *testing.T) {
+	const limit, logs, appends = 1 << 20, 4, 100
+	f := newFixture(t, logs)
+	f.cfg.SegmentBytes = limit
+	f.cfg.OnSync = func(int, time.Duration) error {
+		if size := dirsize.Of(f.cfg.Dir); size > limit {
+			t.Errorf("the files have %d bytes", size)
+		}
+		return nil
+	}
+	f.SetLimit(limit)
+	var writers errgroup.Group
+	for i := range logs {
+		l := f.Get(idOf(i))
+		writers.Go(func() (err error) {
+			for n := 0; n < appends && err == nil; n++ {
+				err = l.Append(l.End(), []*datanodepb.Entry{{Epoch: 1, Value: make([]byte, limit/128)}})
+			}
+			return err
+		})
+	}
+	done := make(chan error)
+	go func() { done <- writers.Wait() }()
+	for {
+		select {
+		case err := <-done:
+			f.must(err)
+			return
+		case <-f.Pressure():
+		}
+		for i := range logs {
+			l := f.Get(idOf(i))
+			l.Release(l.End().Seq - min(l.End().Seq, uint64(10*i)))
+		}
+		f.compact()
 	}
 }

@@ -110,7 +110,8 @@ func (s *Store) takeBatch() (batch []*write, records []*record, bytes int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n := 0
-	for records = make([]*record, 0, len(s.queue)); n < len(s.queue) && bytes < maxBatchBytes; n++ {
+	maxBytes := min(maxBatchBytes, s.maxOvershoot())
+	for records = make([]*record, 0, len(s.queue)); n < len(s.queue) && bytes < maxBytes; n++ {
 		for i := range s.queue[n].records {
 			r := &s.queue[n].records[i]
 			records, bytes = append(records, r), bytes+len(r.data)
@@ -125,13 +126,14 @@ func (s *Store) takeBatch() (batch []*write, records []*record, bytes int) {
 func (s *Store) appendRecords(records []*record) error {
 	s.mu.Lock()
 	segmentBytes := s.segmentBytes()
+	zeroBytes := min(maxZeroBytes, s.maxOvershoot())
 	s.mu.Unlock()
 	if len(records) == 0 || !s.writer.usable() || s.writer.file.size >= segmentBytes {
 		if err := s.startSegment(); err != nil {
 			return err
 		}
 	}
-	s.writer.tail.zeroBytes = min(maxZeroBytes, segmentBytes)
+	s.writer.tail.zeroBytes = int64(zeroBytes)
 	return s.writer.append(s.nextIndex, records)
 }
 
