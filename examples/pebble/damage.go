@@ -75,7 +75,11 @@ func describe(file pebble.DataCorruptionInfo) error {
 // file that a damaged manifest fails to list.
 func (e *engine) openChecked(dir string, options *pebble.Options) error {
 	options.EventListener = e.listener()
-	err := checkManifest(dir)
+	found, err := pebble.Peek(dir, vfs.Default)
+	if err != nil { // it reads only names, so this is no damage, but perhaps a format of a later Pebble
+		return err
+	}
+	err = checkManifest(dir, found)
 	if errors.Is(err, errManifestTail) { // it may be the harmless result of a power failure
 		slog.Warn("files that the manifest doesn't list are moved to the folder archive", "dir", dir, "error", err)
 		err = archiveUnlisted(dir, options.Clone())
@@ -113,11 +117,7 @@ func isDamage(err error) bool {
 
 // checkManifest reads the list of Pebble's files. Pebble itself takes any bad record for the end of
 // the list, and a missing list for a new database. It then deletes the files that it doesn't know.
-func checkManifest(dir string) error {
-	found, err := pebble.Peek(dir, vfs.Default)
-	if err != nil {
-		return err
-	}
+func checkManifest(dir string, found *pebble.DBDesc) error {
 	if !found.Exists {
 		names, err := vfs.Default.List(dir)
 		if slices.ContainsFunc(names, func(name string) bool { return strings.HasSuffix(name, ".sst") }) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -229,6 +230,17 @@ func TestDamageIsReported(t *testing.T) {
 				t.Errorf("%d of %d files are left", after, before)
 			}
 		})
+	}
+}
+
+func TestFormatOfALaterPebbleIsNoDamage(t *testing.T) {
+	s := newStore(t)
+	s.write(s.machine("a"), 100, 1000)
+	s.close()
+	marker := s.files("marker.format-version.*")[0]
+	must(t, os.Rename(marker, strings.TrimSuffix(marker, filepath.Ext(marker))+".999"))
+	if err := s.open(); err == nil || errors.Is(err, replicated.ErrEngineDamaged) {
+		t.Errorf("the engine opens with %v", err)
 	}
 }
 
