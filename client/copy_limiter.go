@@ -18,8 +18,9 @@ const (
 )
 
 // CopyLimiter limits the rate at which a node copies data to new replicas. metasrv sets the limit,
-// which all of the node's transfers share. Don't use it for client writes, regular replication or the
-// log of a follower that catches up. It is safe for concurrent use. A nil or zero CopyLimiter has no limit.
+// which all of the node's transfers share. Don't use it for client writes, regular replication or
+// the log of a follower that catches up. It is safe for concurrent use. A nil or zero CopyLimiter
+// has no limit.
 //
 //	part := next(limiter.PartSize(1 << 20))
 //	if err := limiter.Wait(ctx, len(part)); err != nil { … }

@@ -13,7 +13,11 @@ import (
 func CopiesFail(all []nodehealth.FailedCopy) Problem {
 	first := all[0]
 	place := func(f nodehealth.FailedCopy) string { return fmt.Sprintf("region %s on node %d", f.Region, f.Node) }
-	p := notice("failed_copies", "the replica of %s needs a snapshot, and doesn't catch up: %s%s", place(first), first.Error, alsoAffected(all[1:], place)).
+	text := "the replica of " + place(first) + " needs a snapshot, and doesn't catch up"
+	if first.Cause == metasrvpb.FailedCopy_CAUSE_NOT_READ {
+		text = "the leader of " + place(first) + " can't read its rows for the snapshot of a follower"
+	}
+	p := notice("failed_copies", "%s: %s%s", text, first.Error, alsoAffected(all[1:], place)).
 		suchAs(nodeSubject(first.Node), regionSubject(first.Region))
 	move := fmt.Sprintf("metactl region migrate %s --from %d", first.Region, first.Node)
 	switch first.Cause {
@@ -27,6 +31,9 @@ func CopiesFail(all []nodehealth.FailedCopy) Problem {
 	case metasrvpb.FailedCopy_CAUSE_OVERRUN:
 		p = p.advise("During a snapshot, the region leader gets more writes than its log keeps. Raise MaxLogBytes of the datanodes, or slow the writes down").
 			inspect("If the bandwidth of copies is limited, raise it", "metactl scheduler limits --copy-mbps 0")
+	case metasrvpb.FailedCopy_CAUSE_NOT_READ:
+		p = p.advise(fmt.Sprintf("Copy the data folder of node %d, and look at its disk and its log. The snapshot is sent again by itself", first.Node)).
+			inspect("If a stopped node has another replica, start it. To see the replicas", "metactl region get "+first.Region.String())
 	default:
 		p = p.advise(fmt.Sprintf("Look at the disk, the log and the build of node %d. The snapshot is sent again by itself", first.Node)).
 			inspect("To rebuild the replica on another datanode", move)
@@ -34,14 +41,25 @@ func CopiesFail(all []nodehealth.FailedCopy) Problem {
 	return p.run("Then wait for the regions", cmdAwaitCatchUp).withList(len(all))
 }
 
-// LogIsFull describes a node in whose log writes find no room. others is the number of further ones.
+// LogIsFull describes a node in whose log writes find no room, and counts the others.
 func LogIsFull(node metasrv.NodeID, why string, others int) Problem {
-	text := fmt.Sprintf("writes find no room in the log of node %d: %s", node, why)
-	if others > 0 {
-		text += fmt.Sprintf(". That also holds for %s", plural.Count(uint64(others), "other node"))
-	}
-	return notice("full_log", "%s", text).
+	return notice("full_log", "writes find no room in the log of node %d: %s%s", node, why, alsoOtherNodes(others)).
 		suchAs(nodeSubject(node)).
 		advise("The node doesn't save its states as fast as the writes come. Free its disk, or raise MaxLogBytes. If a call of the program hangs, restart the node").
 		run("Then check again", "metactl status")
+}
+
+// EngineWasReplaced describes a node whose storage engine was damaged, and counts the others.
+func EngineWasReplaced(node metasrv.NodeID, why string, others int) Problem {
+	return notice("replaced_engine", "node %d has replaced a damaged storage engine: %s%s", node, why, alsoOtherNodes(others)).
+		suchAs(nodeSubject(node)).
+		advise("Its replicas move to the new engine by themselves. Check the node's disk").
+		inspect("If the disk is failing, move the replicas away", fmt.Sprintf("metactl node drain %d", node))
+}
+
+func alsoOtherNodes(count int) string {
+	if count == 0 {
+		return ""
+	}
+	return ". That also holds for " + plural.Count(uint64(count), "other node")
 }

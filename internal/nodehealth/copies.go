@@ -11,7 +11,7 @@ import (
 // maxQueuedCopies is the number of queued replicas of a node that metasrv keeps.
 const maxQueuedCopies = 100_000
 
-// Copies is what a datanode reports about the snapshots and the log entries that it can't store yet.
+// Copies is what a datanode reports about the snapshots, log entries and rows that it has to copy.
 // It must not be modified.
 type Copies struct {
 	// CatchingUp is true if followers other than learners need bandwidth for snapshots.
@@ -19,11 +19,14 @@ type Copies struct {
 	Failed     []FailedCopy
 	// FullLog says why writes find no room in the node's log, or is empty.
 	FullLog string
+	// ReplacedEngine says why the node has recently replaced its storage engine, or is empty.
+	ReplacedEngine string
 	// queued is sorted.
 	queued []uint64
 }
 
-// FailedCopy is a replica that needs a snapshot, and doesn't catch up with it.
+// FailedCopy is a replica that needs a snapshot, and doesn't catch up with it, or that can't send
+// one.
 type FailedCopy struct {
 	Party
 	Cause metasrvpb.FailedCopy_Cause
@@ -36,12 +39,15 @@ type FailedCopy struct {
 // CopiesIn returns the Copies in a report of node, or nil if it has none.
 func CopiesIn(node metasrv.NodeID, program *metasrvpb.ProgramReport) *Copies {
 	report := program.GetCopies()
-	if report == nil && program.GetFullLog() == "" {
+	if report == nil && program.GetFullLog() == "" && program.GetReplacedEngine() == "" {
 		return nil
 	}
 	queued := report.GetQueuedReplicaIds()
 	queued = queued[:min(len(queued), maxQueuedCopies)]
-	c := &Copies{CatchingUp: report.GetCatchingUp(), FullLog: Printable(program.GetFullLog()), queued: slices.Sorted(slices.Values(queued))}
+	c := &Copies{
+		CatchingUp: report.GetCatchingUp(), queued: slices.Sorted(slices.Values(queued)),
+		FullLog: Printable(program.GetFullLog()), ReplacedEngine: Printable(program.GetReplacedEngine()),
+	}
 	for _, f := range report.GetFailed()[:min(len(report.GetFailed()), MaxEntries)] {
 		const maxMs = uint64(365 * 24 * time.Hour / time.Millisecond)
 		c.Failed = append(c.Failed, FailedCopy{

@@ -19,8 +19,8 @@ const (
 	// defaultStallTimeout is the time without progress after which a replica counts as stuck. It
 	// applies only if automatic repairs are off.
 	defaultStallTimeout = 10 * time.Minute
-	// roomPatience lets a node free the space of deleted rows and of its log, before a replica whose
-	// snapshot doesn't fit is given up.
+	// roomPatience lets a node free the space of deleted rows and of its log, before a replica
+	// whose snapshot doesn't fit is given up.
 	roomPatience = 20 * time.Second
 	// progressRetention is how long before a scan for repairs a replica must have been checked to
 	// keep its progress. A procedure checks its learner at least once in each maxBackoff.

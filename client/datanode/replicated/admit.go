@@ -42,7 +42,7 @@ type intake struct {
 	copyTrouble
 	// receiving is true during a snapshot.
 	receiving atomic.Bool
-	// loadingSince is when the last part was handed to the storage, until that asks for the next one.
+	// loadingSince is when the last part was handed to the storage, until that asks for more.
 	loadingSince atomic.Pointer[time.Time]
 }
 

@@ -109,9 +109,10 @@ func (r *replica) checkNotBlocked() error {
 
 // reportProgram implements datanode.AgentConfig.ReportProgram.
 func (s *service) reportProgram() *metasrvpb.ProgramReport {
-	report := &metasrvpb.ProgramReport{StoredDataVersion: uint32(s.storage.dataVersion.Load()), Stranded: s.storage.strandedReplicas()}
+	report := &metasrvpb.ProgramReport{StoredDataVersion: uint32(s.storage.dataVersion.Load())}
 	report.FullLog = *cmp.Or(s.storage.budget.whyFull.Load(), new(""))
 	replicas := s.storage.intact()
+	s.storage.reportEngine(report, replicas)
 	report.Copies = s.reportCopies(replicas)
 	for _, r := range replicas {
 		if b := r.blocked.Load(); b != nil {

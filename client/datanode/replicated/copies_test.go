@@ -258,3 +258,28 @@ func TestLogGivesWayToASnapshot(t *testing.T) {
 		}
 	})
 }
+
+func TestLeaderThatCannotReadItsRowsPausesItsSnapshots(t *testing.T) {
+	simulateDisksOn(t, true, 1, func(t *testing.T, c *diskCluster) {
+		c.growStates("t", 1<<20)
+		c.requireInSync("t", 1)
+		c.nodes[1].stop()
+		c.fallBehind(c.nodes[2], "t")
+		var scans atomic.Int64
+		c.nodes[0].faults.set("Scan", func() error {
+			scans.Add(1)
+			return errors.New("bad block")
+		})
+		c.start(c.nodes[2])
+		time.Sleep(2 * time.Minute)
+		if scans.Load() > 10 {
+			t.Errorf("%d snapshots have begun in two minutes", scans.Load())
+		}
+		c.awaitNotice("the leader of region 1024/0 on node 1 can't read its rows", "bad block")
+		c.nodes[0].faults.set("Scan", nil)
+		time.Sleep(2 * time.Minute)
+		if text := c.notices(); strings.Contains(text, "bad block") || c.metric(c.nodes[2], "snapshots_installed_total") != 1 {
+			t.Errorf("the follower has not caught up, or the notice stays: %q", text)
+		}
+	})
+}

@@ -88,10 +88,21 @@ func (r *replica) currentTrouble() copyTrouble {
 	if in.err == nil && in.installed == 0 {
 		return copyTrouble{}
 	}
-	isInSync := func(c *metasrvpb.ReplicaConfig) bool { return c.GetInSync() && c.GetReplicaId() == uint64(r.info.ID) }
-	stillNeedsSnapshot := r.blocked.Load() != nil && in.cause != metasrvpb.FailedCopy_CAUSE_OVERRUN
-	if !stillNeedsSnapshot && slices.ContainsFunc(r.s.node.State(r.info.Region).Config.GetReplicas(), isInSync) {
+	if !r.stillHas(in.cause) {
 		in.copyTrouble = copyTrouble{}
 	}
 	return in.copyTrouble
+}
+
+// stillHas reports whether the snapshot that has failed for cause is still needed.
+func (r *replica) stillHas(cause metasrvpb.FailedCopy_Cause) bool {
+	state := r.s.node.State(r.info.Region)
+	replicas := state.Config.GetReplicas()
+	if cause == metasrvpb.FailedCopy_CAUSE_NOT_READ {
+		return state.Leads() && slices.ContainsFunc(replicas, func(c *metasrvpb.ReplicaConfig) bool { return !c.GetInSync() })
+	}
+	if r.blocked.Load() != nil && cause != metasrvpb.FailedCopy_CAUSE_OVERRUN {
+		return true
+	}
+	return !slices.ContainsFunc(replicas, func(c *metasrvpb.ReplicaConfig) bool { return c.GetInSync() && c.GetReplicaId() == uint64(r.info.ID) })
 }

@@ -24,7 +24,8 @@ const (
 
 var errNoRoom = errors.New("too little room for a copy")
 
-// copyTrouble is why a replica doesn't catch up with snapshots. intake.mu guards it.
+// copyTrouble is why a replica doesn't catch up with snapshots, or can't send them. intake.mu
+// guards it.
 type copyTrouble struct {
 	cause metasrvpb.FailedCopy_Cause
 	err   error
@@ -48,8 +49,21 @@ func (t *copyTrouble) set(cause metasrvpb.FailedCopy_Cause, err error) {
 	t.freeableBytes = 0
 }
 
-// roomForCopies returns the bytes that copies may take. Few engines survive a full disk, so a margin
-// stays for what they buffer.
+// noteUnreadable records why a region leader can't read its state for a snapshot, or that it can.
+func (r *replica) noteUnreadable(err error) {
+	in := &r.intake
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	switch {
+	case err != nil:
+		in.set(metasrvpb.FailedCopy_CAUSE_NOT_READ, err)
+	case in.cause == metasrvpb.FailedCopy_CAUSE_NOT_READ:
+		in.copyTrouble = copyTrouble{}
+	}
+}
+
+// roomForCopies returns the bytes that copies may take. Few engines survive a full disk, so a
+// margin stays for what they buffer.
 func roomForCopies(disk datanode.DiskUsage) int64 {
 	const maxMargin, marginsPerDisk = 1 << 30, 20
 	return int64(disk.Free) - int64(min(maxMargin, disk.Total/marginsPerDisk))

@@ -43,11 +43,15 @@ func (r *replica) fail(cause error) error {
 // failRead is fail for data that can't be read. The last in-sync replica goes on with its other
 // rows, because nothing could replace it.
 func (r *replica) failRead(cause error) error {
-	isPeer := func(c *metasrvpb.ReplicaConfig) bool { return c.GetInSync() && c.GetReplicaId() != uint64(r.info.ID) }
-	if r.ctx.Err() != nil || r.s.opened.Load() && slices.ContainsFunc(r.s.node.State(r.info.Region).Config.GetReplicas(), isPeer) {
+	if r.ctx.Err() != nil || r.hasInSyncPeer() {
 		return r.fail(cause)
 	}
 	return metasrv.ErrNotReady.With("the last in-sync replica of region %s can't read some rows: %q", r.info.Region, cause)
+}
+
+func (r *replica) hasInSyncPeer() bool {
+	isPeer := func(c *metasrvpb.ReplicaConfig) bool { return c.GetInSync() && c.GetReplicaId() != uint64(r.info.ID) }
+	return r.s.opened.Load() && slices.ContainsFunc(r.s.node.State(r.info.Region).Config.GetReplicas(), isPeer)
 }
 
 // diverge is like fail, but it outlasts a restart.

@@ -37,11 +37,16 @@ func (b *diskBackend) copySources(ctx context.Context, sources []source, keep fu
 			err = b.followSources(ctx, sources, keep)
 		}
 	}
-	if errors.Is(err, sharedlog.ErrNotInLog) {
-		err = fmt.Errorf("%w, because more was written during the copy than MaxLogBytes keeps", err)
-	}
 	if err != nil {
 		b.copy.cursors = nil
+	}
+	return explainOverrun(err)
+}
+
+// explainOverrun adds the cause to an error of a copy that has lost the log it follows.
+func explainOverrun(err error) error {
+	if errors.Is(err, sharedlog.ErrNotInLog) {
+		return fmt.Errorf("%w, because more was written during the copy than MaxLogBytes keeps", err)
 	}
 	return err
 }

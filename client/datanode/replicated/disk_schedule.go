@@ -7,7 +7,7 @@ const (
 	defaultLogBytes, logsPerDisk = 128 << 20, 16
 	// A log is quiet if it has grown by less than 1/quietDivisor in a quietInterval.
 	quietInterval, quietDivisor = 10 * time.Second, 16
-	// A quiet log is worth a Sync from minShrinkBytes on, and minQuietBytes for each header to save.
+	// A quiet log is worth a Sync from minShrinkBytes on, and minQuietBytes for each header.
 	minQuietBytes = 64 << 10
 )
 
@@ -20,8 +20,8 @@ type engineSchedule struct {
 	checkedTime         time.Time
 }
 
-// shortenEngineLog lets the older half of Config.LogBytes go, or all of a log that has become quiet.
-// So the values of deleted keys don't stay in the log.
+// shortenEngineLog lets the older half of Config.LogBytes go, or all of a log that has become
+// quiet. So the values of deleted keys don't stay in the log.
 func (s *storage) shortenEngineLog(replicas []*replica, appended int64) {
 	e := &s.budget.engine
 	if appended-e.markedAt >= e.logBytes/2 {

@@ -2,6 +2,7 @@ package replicated
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"path/filepath"
@@ -39,6 +40,8 @@ type diskCluster struct {
 	disks sync.Map
 	// services has the last process of each node that has opened a replica.
 	services sync.Map
+	// logLimit replaces testLogLimit from the next start of a node on.
+	logLimit atomic.Int64
 }
 
 // simulateDisks is simulateDisksOn for a StateMachine and for an Engine.
@@ -54,7 +57,7 @@ func simulateDisksOn(t *testing.T, onEngine bool, regions uint32, test func(t *t
 		d.cluster = c
 		return func(ctx context.Context, cfg Config) error {
 			cfg.LogBytes = 0
-			cfg.MaxLogBytes = testLogLimit
+			cfg.MaxLogBytes = cmp.Or(d.logLimit.Load(), testLogLimit)
 			return runDatanode(ctx, cfg, d.program(c.nodes[cfg.ID-1], onEngine))
 		}
 	}
@@ -97,6 +100,14 @@ func (c *diskCluster) growStates(table string, total int) {
 		_, err := c.Write(c.t.Context(), table, fmt.Sprint(i, strings.Repeat("k", keyBytes)), nil)
 		c.must(err)
 	}
+}
+
+// giveUpLog releases the saved entries whoever needs them.
+func (r *replica) giveUpLog() {
+	for r.keptLogBytes() > 0 {
+		r.giveUpOldestNeed()
+	}
+	r.releaseSaved()
 }
 
 func logSize(n *node) int { return int(dirsize.Of(filepath.Join(n.dir, logDir))) }

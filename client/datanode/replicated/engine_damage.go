@@ -39,7 +39,7 @@ func isOutOfSpace(err error) bool {
 // engines that are left without machines.
 func (s *storage) emptyDamagedEngines() (err error) {
 	engines := s.engine.set
-	if !engines.hasDamaged() {
+	if !engines.damagedLeft.Load() {
 		return nil
 	}
 	for _, r := range s.intact() {
@@ -63,7 +63,8 @@ func (s *storage) checkReplicaFiles() (err error) {
 }
 
 // leaveDamagedEngine moves the replica to the current engine, if its own is damaged. If that fails,
-// the replica is rebuilt, unless it is the last in-sync one. That one stays, and goes on serving.
+// the replica is rebuilt. It stays and goes on serving if it is the last in-sync one, or if only
+// the log was too short, which would end a rebuild too.
 func (b *diskBackend) leaveDamagedEngine() error {
 	r := b.r
 	m := b.machine.Load()
@@ -77,6 +78,9 @@ func (b *diskBackend) leaveDamagedEngine() error {
 	}
 	if failed := m.failedMove.Load(); failed != nil && time.Now().Before(failed.retryAt) {
 		return nil
+	}
+	if disk := r.s.storage.diskUsage(); checkRoom(disk, b.snapshotBytes()) != nil {
+		r.s.storage.yieldLog(b.snapshotBytes() - roomForCopies(disk))
 	}
 	var began time.Time
 	err := b.withSpare(func(spare *openMachine) error {
@@ -92,28 +96,38 @@ func (b *diskBackend) leaveDamagedEngine() error {
 		r.logger.Info("the replica has moved from the damaged storage engine to the new one")
 		return err
 	}
-	cause := strings.ToValidUTF8(err.Error(), "?")
+	cause := strings.ToValidUTF8(explainOverrun(err).Error(), "?")
 	m.failedMove.Store(&failedMove{cause: cause, retryAt: time.Now().Add(max(minMovePause, movePauseFactor*time.Since(began)))})
+	if errors.Is(err, sharedlog.ErrNotInLog) {
+		return nil
+	}
 	// The error is not wrapped: after an ENOSPC, only a rebuild makes room.
 	_ = r.failRead(fmt.Errorf("%w, and the rows can't be copied to a new one: %s", ErrEngineDamaged, cause))
 	return nil
 }
 
-// strandedReplicas returns the last in-sync replicas that can't leave a damaged engine.
-func (s *storage) strandedReplicas() (list []*metasrvpb.StrandedReplica) {
+// reportEngine adds a replaced engine to report, and the last in-sync replicas that can't leave it.
+func (s *storage) reportEngine(report *metasrvpb.ProgramReport, replicas []*replica) {
 	if s.engine == nil {
-		return nil
+		return
 	}
-	for _, r := range s.intact() {
+	report.ReplacedEngine = s.engine.set.describeReplacement()
+	var waiting string
+	for _, r := range replicas {
 		m := r.backend.(*diskBackend).machine.Load()
-		if m == nil || len(list) == maxStrandedReports {
+		if m == nil {
 			continue
 		}
-		if failed := m.failedMove.Load(); failed != nil {
-			list = append(list, &metasrvpb.StrandedReplica{RegionId: uint64(r.info.Region), Cause: fmt.Sprintf("%.300s", failed.cause)})
+		switch failed := m.failedMove.Load(); {
+		case failed == nil:
+		case r.hasInSyncPeer():
+			waiting = fmt.Sprintf(". The replica of region %s is still in it: %.300s", r.info.Region, failed.cause)
+		case len(report.GetStranded()) < maxStrandedReports:
+			stranded := &metasrvpb.StrandedReplica{RegionId: uint64(r.info.Region), Cause: fmt.Sprintf("%.300s", failed.cause)}
+			report.Stranded = append(report.Stranded, stranded)
 		}
 	}
-	return list
+	report.ReplacedEngine += waiting
 }
 
 // copyAndSwitch copies the state to the empty machine spare, which then replaces the replica's
@@ -227,6 +241,7 @@ func (s *engineSet) remove(g *generation) error {
 		return err
 	}
 	s.all = slices.DeleteFunc(s.all, func(other *generation) bool { return other == g })
+	s.damagedLeft.Store(len(s.all) > 1)
 	return datanode.SyncDir(s.dataDir)
 }
 

@@ -246,3 +246,29 @@ func TestStartFinishesTheDeletionOfAnEngine(t *testing.T) {
 	}
 	n.must(datanode.CheckFileExists(filepath.Join(n.dir, engineDir, "data")))
 }
+
+// During each copy, more is written than the log keeps.
+func TestOverrunMoveCostsNoReplica(t *testing.T) {
+	simulateWith(t, onFragileDisk, 1, func(t *testing.T, c *cluster) {
+		n := c.nodes[0]
+		n.faults.set("Scan", func() error {
+			time.Sleep(10 * time.Second)
+			return nil
+		})
+		c.damageEngine(n, badRows, "no machine")
+		for range 150 {
+			_, err := c.Write(t.Context(), "t", "x", make([]byte, 200))
+			c.must(err)
+			time.Sleep(100 * time.Millisecond)
+		}
+		c.awaitNotice("region 1024/0 is still in it", "more was written during the copy than MaxLogBytes keeps")
+		time.Sleep(5 * time.Minute)
+		c.wantEngines(n, "link to engine-1", "engine-1")
+		c.wantDamagedReplicas(n, 0)
+		c.awaitNotice("node 1 has replaced a damaged storage engine", badRows)
+		time.Sleep(engineNoticeTime)
+		if text := c.notices(); strings.Contains(text, "storage engine") {
+			t.Errorf("the notice stays: %q", text)
+		}
+	})
+}

@@ -1,6 +1,7 @@
 package replicated
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -22,8 +24,11 @@ const (
 	successorPrefix = engineDir + "-"
 	// deletedEngineDir is the name of an engine's folder while it is being deleted.
 	deletedEngineDir = engineDir + ".deleted"
-	// minEngineAge keeps a failing disk from getting one new engine after the other.
-	minEngineAge = time.Minute
+	// A failing disk must not get one new engine after the other. So the age at which an engine may
+	// be replaced doubles from minEngineAge to maxEngineAge.
+	minEngineAge, maxEngineAge = time.Minute, time.Hour
+	// engineNoticeTime is how long metasrv is told of a replacement, if no damaged engine is left.
+	engineNoticeTime = time.Hour
 )
 
 // engineSet is an Engine that consists of a node's current engine, and of the damaged engines that
@@ -37,8 +42,19 @@ type engineSet struct {
 	// mu is held for reading during the calls of the engines.
 	mu sync.RWMutex
 	// all is sorted by age. The last engine is the current one, and the others are damaged.
-	all        []*generation
-	replacedAt time.Time
+	all []*generation
+	// last is the last replacement by this process, or nil. Heartbeats read it, so it needs no mu.
+	last atomic.Pointer[replacement]
+	// damagedLeft is true while all has a damaged engine.
+	damagedLeft atomic.Bool
+}
+
+// replacement is the start of a new engine.
+type replacement struct {
+	at    time.Time
+	cause error
+	// minAge is how long the new engine stays, even if it is damaged too.
+	minAge time.Duration
 }
 
 // generation is one engine of an engineSet.
@@ -104,6 +120,7 @@ func (s *engineSet) openAll() error {
 			}
 		}
 	}
+	s.damagedLeft.Store(len(s.all) > 1)
 	if err := s.replaceIfDamaged(); err != nil && s.current().engine == nil { // otherwise a job repeats it
 		return err
 	}
@@ -163,7 +180,8 @@ func (s *engineSet) replaceIfDamaged() error {
 	if s.current() != old {
 		return nil
 	}
-	if time.Since(s.replacedAt) < minEngineAge {
+	last := cmp.Or(s.last.Load(), &replacement{})
+	if time.Since(last.at) < last.minAge {
 		return metasrv.ErrNotReady.With("the new storage engine in the folder %s is damaged too: %q", old.name(), damage)
 	}
 	next := s.openGeneration(old.number + 1)
@@ -174,7 +192,8 @@ func (s *engineSet) replaceIfDamaged() error {
 		return next.err
 	}
 	s.all = append(s.all, next)
-	s.replacedAt = time.Now()
+	s.damagedLeft.Store(true)
+	s.last.Store(&replacement{at: time.Now(), cause: damage, minAge: min(max(minEngineAge, 2*last.minAge), maxEngineAge)})
 	s.logger.Error("the storage engine is damaged, and a new one replaces it; check the disk", "old", old.name(), "new", next.name(), "error", damage)
 	return nil
 }
@@ -205,11 +224,17 @@ func (s *engineSet) engineOf(machineDir string) (*generation, error) {
 	return s.all[0], nil
 }
 
-// hasDamaged reports whether a damaged engine is left.
-func (s *engineSet) hasDamaged() bool {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return len(s.all) > 1
+// describeReplacement returns why an engine has recently been replaced, or is still being emptied.
+// Otherwise it returns "".
+func (s *engineSet) describeReplacement() string {
+	last := s.last.Load()
+	switch {
+	case last != nil && (s.damagedLeft.Load() || time.Since(last.at) < engineNoticeTime):
+		return fmt.Sprintf("%.300s", strings.ToValidUTF8(last.cause.Error(), "?"))
+	case s.damagedLeft.Load():
+		return "the damage was found before the node's last start"
+	}
+	return ""
 }
 
 // isInDamaged reports whether the machine in a folder belongs to a damaged engine.

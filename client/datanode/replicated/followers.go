@@ -23,7 +23,10 @@ const (
 	storageFailedReason = "STORAGE_FAILED"
 )
 
-var errOverrun = errors.New("the log after it was no longer kept")
+var (
+	errOverrun    = errors.New("the log after it was no longer kept")
+	errUnreadable = errors.New("the leader can't read its rows")
+)
 
 // snapshotBackoff has the snapshots that a follower has got since it was last in sync.
 type snapshotBackoff struct {
@@ -40,10 +43,10 @@ func (b *snapshotBackoff) checkIsDue() error {
 	return nil
 }
 
-// count records a snapshot. Of the errors, only those of the follower's storage or program count,
-// because a restart or a broken connection says nothing about the next attempt.
+// count records a snapshot. Of the errors, only those of a storage or a program count, because a
+// restart or a broken connection says nothing about the next attempt.
 func (b *snapshotBackoff) count(took time.Duration, err error) {
-	if err != nil && client.Reason(err) != storageFailedReason {
+	if err != nil && client.Reason(err) != storageFailedReason && !errors.Is(err, errUnreadable) {
 		return
 	}
 	if err == nil && b.pause == 0 { // one overrun may be chance

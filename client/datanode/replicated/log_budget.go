@@ -39,9 +39,10 @@ var minLogLimit int64 = 1 << 20
 
 // logBudget keeps the log of a node within its limit. One goroutine runs its rounds.
 type logBudget struct {
-	// maxBytes is the configured limit, and limit the one of the last round.
-	maxBytes int64
-	limit    atomic.Int64
+	// maxBytes is the configured limit, and limit the one of the last round. The files may have
+	// exempt bytes on top of it.
+	maxBytes      int64
+	limit, exempt atomic.Int64
 	// yielded is a lower limit that makes room for a copy, or nil.
 	yielded atomic.Pointer[yieldedLimit]
 	// stuckBytes is the sum of stuckLogBytes.
@@ -113,6 +114,8 @@ func (s *storage) shortenLog() error {
 	s.startSaves(retries, (*replica).releaseSaved)
 	usage := s.logs.Usage()
 	limit := s.updateLogLimit(usage)
+	usage.Files -= s.budget.exempt.Load()
+	usage.Live -= s.budget.exempt.Load()
 	if s.engine != nil {
 		s.shortenEngineLog(replicas, usage.Appended)
 	}
@@ -143,11 +146,7 @@ func (s *storage) makeRoom(replicas []*replica, usage sharedlog.Usage, limit int
 
 // explainRefusals sets the reason why appends have recently found no room.
 func (s *storage) explainRefusals(replicas []*replica, usage sharedlog.Usage, limit int64) {
-	var shares []logShare
-	if time.Since(usage.RefusedAt) < 2*sharedlog.RoomTimeout {
-		shares, _ = largestFirst(replicas, func(r *replica) int64 { return r.log.Bytes() })
-	}
-	if len(shares) == 0 {
+	if time.Since(usage.RefusedAt) >= 2*sharedlog.RoomTimeout {
 		s.budget.whyFull.Store(nil)
 		return
 	}
@@ -155,23 +154,26 @@ func (s *storage) explainRefusals(replicas []*replica, usage sharedlog.Usage, li
 	if limit < s.budget.maxBytes {
 		why += fmt.Sprintf(", with %d MiB free on the disk", s.diskUsage().Free>>20)
 	}
-	why += fmt.Sprintf(", of which region %s has %d MiB", shares[0].info.Region, shares[0].bytes>>20)
-	if cause := shares[0].whyStuck(); cause != nil {
-		why += fmt.Sprintf(" that it can't free: %.200s", strings.ToValidUTF8(cause.Error(), "?"))
+	if shares, _ := largestFirst(replicas, func(r *replica) int64 { return r.log.Bytes() }); len(shares) > 0 {
+		why += fmt.Sprintf(", of which region %s has %d MiB", shares[0].info.Region, shares[0].bytes>>20)
+		if cause := shares[0].whyStuck(); cause != nil {
+			why += fmt.Sprintf(" that it can't free: %.200s", strings.ToValidUTF8(cause.Error(), "?"))
+		}
 	}
 	s.budget.whyFull.Store(&why)
 }
 
 // updateLogLimit sets and returns the limit. It is lower than the configured one if the log would
-// take more than it leaves free, or its index too much memory. It is higher by the logs of damaged
-// replicas, which can't be shortened.
+// take more than it leaves free, or its index too much memory. The logs of damaged replicas can't
+// be shortened, so they are exempt.
 func (s *storage) updateLogLimit(usage sharedlog.Usage) int64 {
+	exempt := usage.Unclaimed + s.damagedLogBytes()
 	limit := s.budget.maxBytes
 	if maxRecords := max(minLogRecords, limit/minRecordBytes); usage.Records > maxRecords/2 {
 		limit = min(limit, usage.Live/usage.Records*maxRecords)
 	}
 	if disk := s.diskUsage(); disk.Total > 0 {
-		limit = min(limit, (usage.Files-usage.Frozen+int64(disk.Free))/2)
+		limit = min(limit, (usage.Files-exempt+int64(disk.Free))/2)
 	}
 	if y := s.budget.yielded.Load(); y != nil && time.Now().Before(y.until) {
 		limit = min(limit, y.bytes)
@@ -179,15 +181,19 @@ func (s *storage) updateLogLimit(usage sharedlog.Usage) int64 {
 	if errors.Is(s.folder.LastDiskError(), datanode.ErrDiskFull) {
 		limit = 0
 	}
-	limit = max(limit, min(s.budget.maxBytes/4, lowestLogLimit)) + usage.Frozen + s.damagedLogBytes()
+	limit = max(limit, min(s.budget.maxBytes/4, lowestLogLimit))
+	// Stuck replicas may have got their share of a higher limit. The others still need a quarter.
+	exempt += min(max(0, s.budget.stuckBytes.Load()-limit/4*3), s.budget.maxBytes-limit)
 	s.budget.limit.Store(limit)
-	s.logs.SetLimit(limit)
+	s.budget.exempt.Store(exempt)
+	s.logs.SetLimit(limit, exempt)
 	return limit
 }
 
-// yieldLog shortens the log by missing bytes, if it has that many.
+// yieldLog shortens the log by missing bytes, if it can free that many.
 func (s *storage) yieldLog(missing int64) {
-	if left := s.logs.LiveBytes() - missing; left > 0 {
+	left := s.logs.LiveBytes() - s.damagedLogBytes() - missing
+	if s.budget.stuckBytes.Load() < stuckShare(left) {
 		s.budget.yielded.Store(&yieldedLimit{left, time.Now().Add(yieldTime)})
 	}
 }
@@ -244,10 +250,12 @@ func (s *storage) giveUpLargestLogs(replicas []*replica, excess int64) {
 	}
 	var unsaved []*replica
 	for _, r := range firstShares(slices.Concat(idle, copied), excess) {
-		r.giveUpLog()
-		if r.keptLogBytes() > 0 {
+		r.giveUpOldestNeed()
+		unwanted := r.savableLogBytes()
+		r.releaseSaved()
+		if r.savableLogBytes() > unwanted/2 { // otherwise the last checkpoint has freed enough
 			unsaved = append(unsaved, r)
 		}
 	}
-	s.startSaves(unsaved, (*replica).giveUpLog)
+	s.startSaves(unsaved, (*replica).releaseSaved)
 }

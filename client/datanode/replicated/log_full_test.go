@@ -2,6 +2,8 @@ package replicated
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -10,6 +12,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
 	"github.com/metasrv/metasrv/client/frontend"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -217,4 +220,129 @@ func TestHeaderThatIsNotSavedFailsNoOtherReplica(t *testing.T) {
 	if good.whyStuck() != nil || bad.whyStuck() == nil {
 		t.Errorf("the errors are %v and %v", good.whyStuck(), bad.whyStuck())
 	}
+}
+
+// wantWrites fails unless a table takes that many bytes of writes without a pause.
+func (c *diskCluster) wantWrites(table string, total, valueBytes int) {
+	c.t.Helper()
+	for i := range total / valueBytes {
+		ctx, cancel := context.WithTimeout(c.t.Context(), sharedlog.RoomTimeout)
+		_, err := c.Write(ctx, table, fmt.Sprint(i%64), make([]byte, valueBytes))
+		cancel()
+		if err != nil {
+			c.t.Fatalf("write %d: %v; the notices are %q", i, err, c.notices())
+		}
+		time.Sleep(50 * time.Millisecond)
+	}
+}
+
+// The follower of t is blocked, holds half of the limit, and has no room for its snapshot.
+func TestLowerLimitLeavesRoomBesideAStuckLog(t *testing.T) {
+	const diskBytes = 200 << 20
+	for name, free := range map[string]uint64{"for a copy": diskBytes/20 + 256<<10, "for the disk": 256 << 10} {
+		t.Run(name, func(t *testing.T) {
+			simulateDisksOn(t, false, 1, func(t *testing.T, c *diskCluster) {
+				c.growStates("t", 512<<10)
+				_, followers := c.rolesOfFirstRegion()
+				n := followers[0]
+				s := c.service(n).storage
+				s.startSaves(s.intact(), (*replica).releaseSaved)
+				c.must(c.CreateTable(t.Context(), frontend.KeyValueTable("other", 1, 3)))
+				c.requireInSync("other", 3)
+				setFree := func(free uint64) {
+					c.disks.Store(n, func() datanode.DiskUsage {
+						return datanode.DiskUsage{Total: diskBytes, Free: free, Used: diskBytes * 19 / 20}
+					})
+				}
+				setFree(diskBytes/20 + 256<<10)
+				n.faults.failOnce("Apply", errors.New("this build refuses"))
+				c.writeBytes("t", testLogLimit/2)
+				setFree(free)
+				time.Sleep(2 * time.Minute)
+				if stuck := s.budget.stuckBytes.Load(); stuck < testLogLimit/3 {
+					t.Fatalf("only %d bytes are stuck", stuck)
+				}
+				c.wantWrites("other", 1000, 100)
+			})
+		})
+	}
+}
+
+// restartWithoutLoneReplica restarts n, which can't open the last replica of the table lone.
+func (c *diskCluster) restartWithoutLoneReplica(n *node) {
+	n.stop()
+	found, err := filepath.Glob(filepath.Join(n.dir, "region-1025-*", snapshotFile))
+	c.must(err)
+	c.must(os.WriteFile(found[0], []byte("damaged damaged damaged"), 0o600))
+	c.start(n)
+}
+
+func TestReplicaThatCannotBeOpenedKeepsNoLogOfOthers(t *testing.T) {
+	simulateDisksOn(t, false, 1, func(t *testing.T, c *diskCluster) {
+		n := c.createLoneTable()
+		c.wantLoneCount("2")
+		for range 6 {
+			c.restartWithoutLoneReplica(n)
+			time.Sleep(10 * time.Second)
+			c.writeBytes("t", testLogLimit*7/16)
+		}
+		if size := logSize(n); size > testLogLimit {
+			t.Errorf("the log has %d bytes", size)
+		}
+	})
+}
+
+func TestLogOfAReplicaThatCannotBeOpenedComesOnTop(t *testing.T) {
+	simulateDisksOn(t, false, 1, func(t *testing.T, c *diskCluster) {
+		n := c.createLoneTable()
+		c.writeBytes("lone", testLogLimit*7/16)
+		c.requireInSync("t", 3)
+		c.logLimit.Store(testLogLimit / 64)
+		c.restartWithoutLoneReplica(n)
+		time.Sleep(time.Minute)
+		c.wantWrites("t", 128<<10, 1<<10)
+	})
+}
+
+func TestOnlyTheFollowerThatLagsMostIsGivenUp(t *testing.T) {
+	simulateDisks(t, 1, func(t *testing.T, c *diskCluster) {
+		c.start(c.newNode())
+		c.start(c.newNode())
+		time.Sleep(10 * time.Second)
+		c.must(c.CreateTable(t.Context(), frontend.KeyValueTable("five", 1, 5)))
+		c.growStates("five", 256<<10)
+		c.nodes[4].stop()
+		c.writeBytes("five", testLogLimit*5/16)
+		c.nodes[3].stop()
+		c.wantLogsWithinLimit(func() { c.writeBytes("five", testLogLimit*11/16) })
+		for i, want := range map[int]int{3: 0, 4: 1} {
+			c.start(c.nodes[i])
+			time.Sleep(30 * time.Second)
+			if got := c.metric(c.nodes[i], "snapshots_installed_total"); got != want {
+				t.Errorf("node %d has got %d snapshots, want %d", i+1, got, want)
+			}
+		}
+	})
+}
+
+func TestHangingCheckpointsDelayNoOther(t *testing.T) {
+	simulateDisksOn(t, false, checkpointWorkers, func(t *testing.T, c *diskCluster) {
+		c.writeBytes("t", 768<<10)
+		time.Sleep(3 * time.Second)
+		n := c.nodes[2]
+		hang := make(chan struct{})
+		defer close(hang)
+		var calls atomic.Int64
+		n.faults.set("Snapshot", func() error {
+			if calls.Add(1) <= checkpointWorkers {
+				<-hang
+			}
+			return nil
+		})
+		s := c.service(n).storage
+		s.startSaves(s.intact(), (*replica).releaseSaved)
+		c.must(c.CreateTable(t.Context(), frontend.KeyValueTable("other", 1, 3)))
+		c.requireInSync("other", 3)
+		c.wantWrites("other", 2*testLogLimit, 32<<10)
+	})
 }

@@ -98,7 +98,9 @@ func (m *metrics) addGauges(s *storage, copies *copyqueue.Queue) {
 	gauge("log_size_bytes", "Bytes of the records in the log's files.", func() float64 {
 		return float64(s.logs.Usage().Total)
 	})
-	gauge("log_limit_bytes", "Bytes that the log's files may take at the moment.", func() float64 { return float64(s.budget.limit.Load()) })
+	gauge("log_limit_bytes", "Bytes that the log's files may take at the moment.", func() float64 {
+		return float64(s.budget.limit.Load() + s.budget.exempt.Load())
+	})
 	gauge("waiting_copies", "Copies from and to the node that wait for their turn.", func() float64 {
 		waiting, _ := copies.Copies()
 		return float64(len(waiting))

@@ -23,6 +23,8 @@ type retention struct {
 	followerSeqs map[uint64]uint64
 	// readerSeqs has the targets of a split or merge, and the replica itself during a rollback.
 	readerSeqs map[*replica]uint64
+	// givenUpSeq is the last entry that is no longer kept for others, whatever they need.
+	givenUpSeq uint64
 	// replicatedSeq is the lowest of the region leader's followerSeqs.
 	replicatedSeq atomic.Uint64
 	// catchUps counts the copies to followers that are running.
@@ -53,8 +55,8 @@ func (r *replica) keptForFollower(route *datanode.Route) uint64 {
 	return max(k.replicatedSeq.Load(), r.log.Start().Seq)
 }
 
-// noteReplicated takes up what the region leader keeps. Release 0.4.0 doesn't say, so the log is then
-// kept while any replica is out of sync.
+// noteReplicated takes up what the region leader keeps. Release 0.4.0 doesn't say, so the log is
+// then kept while any replica is out of sync.
 func (r *replica) noteReplicated(request *datanodepb.AppendRequest) {
 	lags := func(c *metasrvpb.ReplicaConfig) bool { return !c.GetInSync() }
 	if request.ReplicatedSequence != nil {
@@ -137,14 +139,14 @@ func (r *replica) updateReplicatedSeq(state datanode.ReplicaState, start uint64)
 // othersSeq returns the entry after which others need the log. k.mu is held.
 func (r *replica) othersSeq() uint64 {
 	k := &r.retention
-	start := r.log.Start().Seq
+	start := max(r.log.Start().Seq, k.givenUpSeq)
 	r.updateReplicatedSeq(r.s.node.State(r.info.Region), start)
 	maps.DeleteFunc(k.readerSeqs, func(reader *replica, seq uint64) bool { return seq < start || reader.ctx.Err() != nil })
 	lowest := k.replicatedSeq.Load()
 	for _, seq := range k.readerSeqs {
 		lowest = min(lowest, seq)
 	}
-	return lowest
+	return max(lowest, start)
 }
 
 // releaseLog releases the entries that are saved, and that nobody needs.
@@ -152,13 +154,9 @@ func (r *replica) releaseLog() {
 	k := &r.retention
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	r.releaseThrough(min(k.ownSeq, r.othersSeq()))
-}
-
-// releaseThrough releases the saved entries up to seq. k.mu is held.
-func (r *replica) releaseThrough(seq uint64) {
-	if r.ctx.Err() == nil && !r.retention.installing && r.LogEnd().Seq > 0 { // a target keeps its header
-		r.log.Release(min(seq, r.checkpointSeq.Load()))
+	seq := min(k.ownSeq, r.othersSeq(), r.checkpointSeq.Load())
+	if r.ctx.Err() == nil && !k.installing && r.LogEnd().Seq > 0 { // a target keeps its header
+		r.log.Release(seq)
 	}
 }
 
@@ -167,6 +165,7 @@ func (r *replica) setInstalling(installing bool) {
 	r.retention.mu.Lock()
 	defer r.retention.mu.Unlock()
 	r.retention.installing = installing
+	r.retention.givenUpSeq = 0
 }
 
 // releaseSaved is releaseLog without the lag behind the checkpoint.
@@ -201,7 +200,7 @@ func (r *replica) savableLogBytes() int64 {
 	return r.log.BytesThrough(min(r.savableSeq(), r.othersSeq()))
 }
 
-// keptLogBytes returns what a checkpoint would free in addition after giveUpLog.
+// keptLogBytes returns what a checkpoint would free in addition if no others needed the log.
 func (r *replica) keptLogBytes() int64 {
 	r.retention.mu.Lock()
 	defer r.retention.mu.Unlock()
@@ -215,11 +214,20 @@ func (r *replica) isBeingCopied() bool {
 	return len(r.retention.readerSeqs) > 0 || r.retention.catchUps.Load() > 0
 }
 
-// giveUpLog releases the saved entries whoever needs them. Lagging followers then need a snapshot,
-// and the targets of a split begin again.
-func (r *replica) giveUpLog() {
-	r.releaseSaved()
-	r.retention.mu.Lock()
-	defer r.retention.mu.Unlock()
-	r.releaseThrough(r.retention.ownSeq)
+// giveUpOldestNeed stops keeping the log for those who need the most of it. Such a follower then
+// needs a snapshot, and the target of a split begins again. Only the region leader knows which
+// follower is next, so the other replicas give up the older half.
+func (r *replica) giveUpOldestNeed() {
+	k := &r.retention
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	oldest := r.othersSeq()
+	last := r.savableSeq()
+	if oldest >= last {
+		return
+	}
+	k.givenUpSeq = oldest + 1
+	if !r.s.node.State(r.info.Region).Leads() && k.replicatedSeq.Load() <= oldest {
+		k.givenUpSeq = (oldest + last + 1) / 2
+	}
 }

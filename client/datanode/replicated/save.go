@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -27,6 +28,8 @@ type saveStatus struct {
 	running atomic.Bool
 	failed  atomic.Pointer[failedSave]
 	busy    atomic.Bool
+	// stalled gives up the slot of the running checkpoint, or is nil.
+	stalled atomic.Pointer[time.Timer]
 	// The rounds have found the turn taken since takenAt, with the state at takenSeq.
 	takenAt  time.Time
 	takenSeq uint64
@@ -74,14 +77,26 @@ func (s *storage) save(r *replica) {
 		err = errors.Join(err, s.engine.syncAfter(syncDelay))
 	}
 	if err == nil {
-		_ = s.budget.saveSlots.Acquire(context.Background(), 1) // it fails only with its context
-		err = finish()
-		s.budget.saveSlots.Release(1)
+		err = r.withSaveSlot(finish)
 	}
 	if err != nil {
 		_ = s.folder.ProbeDisk() // on a full disk, that frees the reserve
 	}
 	r.noteSave(err)
+}
+
+// withSaveSlot limits the checkpoints that run at once. One that writes nothing for busyTime no
+// longer counts.
+func (r *replica) withSaveSlot(save func() error) error {
+	slots := r.s.storage.budget.saveSlots
+	_ = slots.Acquire(context.Background(), 1) // it fails only with its context
+	release := sync.OnceFunc(func() { slots.Release(1) })
+	defer release()
+	stalled := time.AfterFunc(busyTime, release)
+	defer stalled.Stop()
+	r.saves.stalled.Store(stalled)
+	defer r.saves.stalled.Store(nil)
+	return save()
 }
 
 // noteSave records the result of a checkpoint.
@@ -138,13 +153,16 @@ func (r *replica) needsAnotherSave() bool {
 	return failed != nil && time.Now().After(failed.retryAt) && r.s.storage.logs.LiveBytes() > r.s.storage.budget.limit.Load()/2
 }
 
+// stuckShare returns the part of a limit from which stuck replicas get no more entries.
+func stuckShare(limit int64) int64 { return limit / 8 * 5 }
+
 // checkLogMayGrow returns an error if the replica can't shorten its log, and has used its share.
 // Together, such replicas leave a quarter of the limit to the others.
 func (r *replica) checkLogMayGrow() error {
 	own := r.stuckLogBytes()
 	s := r.s.storage
 	limit := s.budget.limit.Load()
-	if max(own, s.budget.stuckBytes.Load()) < limit/8*5 || own <= limit/8/int64(max(1, s.replicaCount())) {
+	if max(own, s.budget.stuckBytes.Load()) < stuckShare(limit) || own <= limit/8/int64(max(1, s.replicaCount())) {
 		return nil
 	}
 	if err := r.checkNotBlocked(); err != nil {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"time"
@@ -14,7 +15,7 @@ import (
 )
 
 const (
-	// minInstallRate is the assumed speed at which a follower loads a snapshot, in bytes per second.
+	// minInstallRate is the assumed speed at which a follower loads a snapshot, in bytes a second.
 	minInstallRate = 1 << 20
 	// A follower's share of the bandwidth may fall by maxSlowdown during a snapshot.
 	maxSlowdown = 8
@@ -26,15 +27,19 @@ type partWriter struct {
 	send    func(part []byte) error
 	limiter *client.CopyLimiter
 	sent    int64
+	// failed is true once a Write has failed.
+	failed bool
 }
 
 func (w *partWriter) Write(p []byte) (int, error) {
 	for part := range slices.Chunk(p, w.limiter.PartSize(batchBytes)) {
-		if err := w.limiter.Wait(w.ctx, len(part)); err != nil {
-			return 0, err
+		err := w.limiter.Wait(w.ctx, len(part))
+		if err == nil {
+			w.sent += int64(len(part))
+			err = w.send(part)
 		}
-		w.sent += int64(len(part))
-		if err := w.send(part); err != nil {
+		if err != nil {
+			w.failed = true
 			return 0, err
 		}
 	}
@@ -103,8 +108,14 @@ func (s *sender) sendSnapshot(ctx context.Context, cancel func(), admitted *data
 		return sendInstall(stream, &datanodepb.InstallRequest{Data: part})
 	}
 	s.r.keepForFollower(s.Route, s.r.checkpointSeq.Load())
-	if seq, err = s.r.backend.writeSnapshot(w); err == nil {
+	seq, err = s.r.backend.writeSnapshot(w)
+	switch {
+	case err == nil:
+		s.r.noteUnreadable(nil)
 		_, err = stream.CloseAndRecv()
+	case !w.failed && ctx.Err() == nil:
+		s.r.noteUnreadable(err)
+		err = fmt.Errorf("%w: %w", errUnreadable, err)
 	}
 	return seq, err
 }

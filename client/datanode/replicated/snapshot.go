@@ -121,15 +121,18 @@ func (r *replica) checkSnapshotRegion() error {
 	return nil
 }
 
-// contextWriter fails once its context is done.
-type contextWriter struct {
-	ctx context.Context
+// snapshotWriter fails once its replica is closed, and shows that a checkpoint advances.
+type snapshotWriter struct {
+	r *replica
 	io.Writer
 }
 
-func (w contextWriter) Write(p []byte) (int, error) {
-	if err := context.Cause(w.ctx); err != nil {
+func (w snapshotWriter) Write(p []byte) (int, error) {
+	if err := context.Cause(w.r.ctx); err != nil {
 		return 0, err
+	}
+	if stalled := w.r.saves.stalled.Load(); stalled != nil {
+		stalled.Reset(busyTime)
 	}
 	return w.Writer.Write(p)
 }
@@ -141,7 +144,7 @@ func (r *replica) withTempSnapshot(fill func(io.Writer) error, use func(path str
 		return err
 	}
 	defer func() { _ = os.Remove(file.Name()) }() // the next start removes leftovers
-	w := bufio.NewWriter(contextWriter{r.ctx, file})
+	w := bufio.NewWriter(snapshotWriter{r, file})
 	if err := cmp.Or(fill(w), w.Flush(), file.Sync(), file.Close()); err != nil {
 		return err
 	}

@@ -32,6 +32,8 @@ const (
 	FailedCopy_CAUSE_NOT_INSTALLED FailedCopy_Cause = 2
 	// After each snapshot, the region leader no longer had the log that follows it.
 	FailedCopy_CAUSE_OVERRUN FailedCopy_Cause = 3
+	// The replica is the region leader, and can't read its state for the snapshot of a follower.
+	FailedCopy_CAUSE_NOT_READ FailedCopy_Cause = 4
 )
 
 // Enum value maps for FailedCopy_Cause.
@@ -41,12 +43,14 @@ var (
 		1: "CAUSE_NO_ROOM",
 		2: "CAUSE_NOT_INSTALLED",
 		3: "CAUSE_OVERRUN",
+		4: "CAUSE_NOT_READ",
 	}
 	FailedCopy_Cause_value = map[string]int32{
 		"CAUSE_UNSPECIFIED":   0,
 		"CAUSE_NO_ROOM":       1,
 		"CAUSE_NOT_INSTALLED": 2,
 		"CAUSE_OVERRUN":       3,
+		"CAUSE_NOT_READ":      4,
 	}
 )
 
@@ -144,9 +148,11 @@ type ProgramReport struct {
 	// Up to 64 replicas that can't leave a damaged storage engine.
 	Stranded []*StrandedReplica `protobuf:"bytes,4,rep,name=stranded,proto3" json:"stranded,omitempty"`
 	// Why writes have recently found no room in the node's log (human-readable), or empty.
-	FullLog       string `protobuf:"bytes,5,opt,name=full_log,json=fullLog,proto3" json:"full_log,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	FullLog string `protobuf:"bytes,5,opt,name=full_log,json=fullLog,proto3" json:"full_log,omitempty"`
+	// Why the node has recently replaced its storage engine (human-readable), or empty.
+	ReplacedEngine string `protobuf:"bytes,6,opt,name=replaced_engine,json=replacedEngine,proto3" json:"replaced_engine,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ProgramReport) Reset() {
@@ -210,6 +216,13 @@ func (x *ProgramReport) GetStranded() []*StrandedReplica {
 func (x *ProgramReport) GetFullLog() string {
 	if x != nil {
 		return x.FullLog
+	}
+	return ""
+}
+
+func (x *ProgramReport) GetReplacedEngine() string {
+	if x != nil {
+		return x.ReplacedEngine
 	}
 	return ""
 }
@@ -280,7 +293,7 @@ func (x *CopyReport) GetFailed() []*FailedCopy {
 	return nil
 }
 
-// FailedCopy is a replica that needs a snapshot, and doesn't catch up with it.
+// FailedCopy is a replica that needs a snapshot, and doesn't catch up with it, or that can't send one.
 type FailedCopy struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	RegionId  uint64                 `protobuf:"varint,1,opt,name=region_id,json=regionId,proto3" json:"region_id,omitempty"`
@@ -525,19 +538,20 @@ const file_metasrv_v1_program_proto_rawDesc = "" +
 	"metasrv.v1\"D\n" +
 	"\x10DataVersionRange\x12\x16\n" +
 	"\x06lowest\x18\x01 \x01(\rR\x06lowest\x12\x18\n" +
-	"\ahighest\x18\x02 \x01(\rR\ahighest\"\xf9\x01\n" +
+	"\ahighest\x18\x02 \x01(\rR\ahighest\"\xa2\x02\n" +
 	"\rProgramReport\x12.\n" +
 	"\x13stored_data_version\x18\x01 \x01(\rR\x11storedDataVersion\x124\n" +
 	"\ablocked\x18\x02 \x03(\v2\x1a.metasrv.v1.BlockedReplicaR\ablocked\x12.\n" +
 	"\x06copies\x18\x03 \x01(\v2\x16.metasrv.v1.CopyReportR\x06copies\x127\n" +
 	"\bstranded\x18\x04 \x03(\v2\x1b.metasrv.v1.StrandedReplicaR\bstranded\x12\x19\n" +
-	"\bfull_log\x18\x05 \x01(\tR\afullLog\"\x8b\x01\n" +
+	"\bfull_log\x18\x05 \x01(\tR\afullLog\x12'\n" +
+	"\x0freplaced_engine\x18\x06 \x01(\tR\x0ereplacedEngine\"\x8b\x01\n" +
 	"\n" +
 	"CopyReport\x12,\n" +
 	"\x12queued_replica_ids\x18\x01 \x03(\x04R\x10queuedReplicaIds\x12\x1f\n" +
 	"\vcatching_up\x18\x02 \x01(\bR\n" +
 	"catchingUp\x12.\n" +
-	"\x06failed\x18\x03 \x03(\v2\x16.metasrv.v1.FailedCopyR\x06failed\"\xb6\x02\n" +
+	"\x06failed\x18\x03 \x03(\v2\x16.metasrv.v1.FailedCopyR\x06failed\"\xca\x02\n" +
 	"\n" +
 	"FailedCopy\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
@@ -547,12 +561,13 @@ const file_metasrv_v1_program_proto_rawDesc = "" +
 	"\x05error\x18\x04 \x01(\tR\x05error\x12\x1f\n" +
 	"\vduration_ms\x18\x05 \x01(\x04R\n" +
 	"durationMs\x12\"\n" +
-	"\rfits_in_place\x18\x06 \x01(\bR\vfitsInPlace\"]\n" +
+	"\rfits_in_place\x18\x06 \x01(\bR\vfitsInPlace\"q\n" +
 	"\x05Cause\x12\x15\n" +
 	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rCAUSE_NO_ROOM\x10\x01\x12\x17\n" +
 	"\x13CAUSE_NOT_INSTALLED\x10\x02\x12\x11\n" +
-	"\rCAUSE_OVERRUN\x10\x03\"D\n" +
+	"\rCAUSE_OVERRUN\x10\x03\x12\x12\n" +
+	"\x0eCAUSE_NOT_READ\x10\x04\"D\n" +
 	"\x0fStrandedReplica\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x14\n" +
 	"\x05cause\x18\x02 \x01(\tR\x05cause\"\xdc\x01\n" +

@@ -21,9 +21,10 @@ const Forever time.Duration = -1
 type Kind int
 
 const (
-	// Incoming and Outgoing snapshots share the operator's limit. One outgoing snapshot may always
-	// run, because two nodes could otherwise wait for each other.
+	// Incoming snapshots share the operator's limit with outgoing ones.
 	Incoming Kind = iota
+	// Outgoing snapshots may always run one at a time, because two nodes could otherwise wait for
+	// each other.
 	Outgoing
 	// Entries are incoming parts of a log. Only their memory is limited, so that a replica that has
 	// missed little doesn't wait for long snapshots.

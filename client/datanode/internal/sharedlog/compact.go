@@ -74,22 +74,30 @@ func (s *Store) moveAll(moves []move, damaged map[ID]Damage) error {
 	return nil
 }
 
-// lastFrozen returns the id of the last segment that is kept for a log that has not been claimed
-// yet, or 0. s.mu is held.
-func (s *Store) lastFrozen() uint32 {
+// frozen returns the segments that may have records of an unopened log that its index lacks. Such
+// records can't be moved, and are needed again if a lost segment returns. s.mu is held.
+func (s *Store) frozen() map[uint32]bool {
+	frozen := map[uint32]bool{}
+	hasUnopened := false
 	for _, l := range s.logs {
-		if l.unopened {
-			return s.recovered
+		hasUnopened = hasUnopened || l.unopened
+		for _, id := range l.straySegments {
+			frozen[id] = true
 		}
 	}
-	return 0
+	if hasUnopened {
+		for _, id := range s.damagedSegments {
+			frozen[id] = true
+		}
+	}
+	return frozen
 }
 
 // deletable returns the ended segments that are not frozen. s.mu is held.
 func (s *Store) deletable() (files []*segmentFile) {
-	kept := s.lastFrozen()
+	frozen := s.frozen()
 	for id, f := range s.segments {
-		if id > kept && id != s.newest {
+		if !frozen[id] && id != s.newest {
 			files = append(files, f)
 		}
 	}

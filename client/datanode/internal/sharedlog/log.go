@@ -34,6 +34,8 @@ type Log struct {
 	cached      []*datanodepb.Entry
 	cachedBytes int
 
+	// straySegments have entries before start, while the log is unopened.
+	straySegments []uint32
 	// unopened is true from Open until the log is first claimed.
 	endLost, claimed, unopened, removed bool
 }
@@ -97,13 +99,16 @@ func (l *Log) EndLost() bool {
 	return l.endLost
 }
 
-// SetClaimed says whether an open replica uses the log. Until each log of an earlier process has
-// been claimed, the segments of that process are kept, because they may be all that is left of it.
+// SetClaimed says whether an open replica uses the log. Until a log of an earlier process has been
+// claimed, all its records are kept, because they may be all that is left of its replica.
 func (l *Log) SetClaimed(claimed bool) {
 	l.s.mu.Lock()
 	defer l.s.mu.Unlock()
 	l.claimed = claimed
-	l.unopened = l.unopened && !claimed
+	if claimed {
+		l.unopened = false
+		l.straySegments = nil
+	}
 }
 
 // Has reports whether p is an entry or the start of the log.

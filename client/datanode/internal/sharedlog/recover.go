@@ -82,7 +82,7 @@ func (r *recovery) run() (err error) {
 		r.noteUnknownLoss()
 	}
 	r.s.serial += serialGap
-	r.s.nextIndex, r.s.recovered = max(r.reached, r.manifest.GetNextIndex()), r.s.newest
+	r.s.nextIndex = max(r.reached, r.manifest.GetNextIndex())
 	for id, found := range r.logs {
 		r.s.Get(id).rebuild(found)
 	}
@@ -103,6 +103,12 @@ func (r *recovery) readSegment(info types.SegmentInfo) error {
 		r.noteUnknownLoss()
 	}
 	r.reached = info.BaseIndex
+	findings := r.s.findings
+	defer func() {
+		if r.s.findings > findings {
+			r.s.damagedSegments = append(r.s.damagedSegments, f.id)
+		}
+	}()
 	err := f.open(info, func(index uint64, at location, data []byte) {
 		r.reached, f.size = index+1, f.size+int64(at.size)
 		h, _, err := decodeHeader(data)
@@ -165,6 +171,11 @@ func (l *Log) rebuild(found *foundLog) {
 		}
 	}
 	slices.Reverse(l.chunks)
+	for _, r := range found.records {
+		if r.previous.Seq < min(r.last.Seq, l.start.Seq) && !slices.Contains(l.straySegments, r.at.segment) {
+			l.straySegments = append(l.straySegments, r.at.segment)
+		}
+	}
 }
 
 func (s *Store) noteDamage(file string, err error) {

@@ -22,8 +22,8 @@ var ErrFull = fmt.Errorf("%w: the node's log is at its limit", datanode.ErrStora
 
 // space keeps the files of a Store within its limit. Store.mu guards it.
 type space struct {
-	// limit is 0 until the first SetLimit.
-	limit int64
+	// limit is 0 until the first SetLimit. The files may have exempt bytes on top of it.
+	limit, exempt int64
 	// files is the length of all segments. records is the number of records in use, and live their
 	// size.
 	files, records, live int64
@@ -46,8 +46,8 @@ type Usage struct {
 	Files, Total int64
 	// Live is what would remain of Files without the unused records.
 	Live int64
-	// Frozen is the part of Files that is kept for replicas that could not be opened.
-	Frozen int64
+	// Unclaimed is the part of Live that is kept for logs that no open replica uses.
+	Unclaimed int64
 	// Pending is for the appends that have not been stored yet.
 	Pending int64
 	// Appended counts all appends since Open.
@@ -63,11 +63,16 @@ func (s *Store) Usage() Usage {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	u := Usage{Files: s.files, Pending: s.reserved + s.wanted, Appended: s.appended, Records: s.records, RefusedAt: s.refusedAt}
-	frozen := s.lastFrozen()
+	for _, l := range s.logs {
+		if !l.claimed {
+			u.Unclaimed += l.bytes
+		}
+	}
+	frozen := s.frozen()
 	for id, f := range s.segments {
 		u.Total += f.size
-		if id <= frozen {
-			u.Frozen += f.length
+		if frozen[id] {
+			u.Unclaimed += f.length
 			u.Live += f.length
 		} else if f.live > 0 {
 			u.Live += f.length * f.live / f.size
@@ -83,14 +88,16 @@ func (s *Store) LiveBytes() int64 {
 	return s.live
 }
 
-// SetLimit sets the bytes that the segments may take. An Append that doesn't fit waits for Compact.
-func (s *Store) SetLimit(bytes int64) {
+// SetLimit sets the bytes that the segments may take, apart from exempt bytes that nobody can free.
+// An Append that doesn't fit waits for Compact.
+func (s *Store) SetLimit(bytes, exempt int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if bytes > s.limit {
+	if bytes > s.limit || exempt > s.exempt {
 		s.wakeWrites()
 	}
 	s.limit = bytes
+	s.exempt = exempt
 }
 
 // Pressure gets a value when an Append brings the Store near its limit, and Compact should follow.
@@ -121,7 +128,7 @@ func (s *space) maxOvershoot() int {
 }
 
 func (s *space) isUnderPressure() bool {
-	return s.limit > 0 && s.files+s.reserved+s.wanted > PressureBytes(s.limit)
+	return s.limit > 0 && s.files-s.exempt+s.reserved+s.wanted > PressureBytes(s.limit)
 }
 
 func (s *space) wakeWrites() {
@@ -131,10 +138,11 @@ func (s *space) wakeWrites() {
 	}
 }
 
-// fits reports whether an append need not wait. One that is nearly as large as the limit, or larger,
-// is taken when it is alone.
+// fits reports whether an append need not wait. One that is nearly as large as the limit, or
+// larger, is taken when it is alone.
 func (s *space) fits(bytes int64) bool {
-	return s.limit == 0 || s.files+s.reserved+bytes <= FullBytes(s.limit) || s.reserved == 0 && s.files <= s.limit/4
+	used := s.files - s.exempt
+	return s.limit == 0 || used+s.reserved+bytes <= FullBytes(s.limit) || s.reserved == 0 && used <= s.limit/4
 }
 
 // reserve waits for up to patience until records fit within the limit. The caller must call release

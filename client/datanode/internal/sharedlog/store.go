@@ -49,8 +49,10 @@ type Store struct {
 	mu       sync.Mutex
 	logs     map[ID]*Log
 	segments map[uint32]*segmentFile
-	// newest is the id of the last segment. recovered was its value at the start.
-	newest, recovered uint32
+	// newest is the id of the last segment.
+	newest uint32
+	// damagedSegments could not be read completely at the start.
+	damagedSegments []uint32
 	// nextIndex is the index of the next record in the segments. serial is the last serial number.
 	nextIndex, serial uint64
 	queue             []*write

@@ -342,6 +342,44 @@ func TestLossEndsWhenAllSegmentsHaveReturned(t *testing.T) {
 	f.wantIntact()
 }
 
+// The first log lacks a segment in its middle, and stays unopened while the second one is used.
+func TestUnopenedLogKeepsItsRecordsAndNoOthers(t *testing.T) {
+	for _, isMissing := range []bool{false, true} {
+		f := newFixture(t, 2)
+		unopened := f.model[idOf(0)]
+		for f.newest < 5 {
+			f.must(errors.Join(f.append(idOf(0), 0, 1), f.append(idOf(1), 0, 1)))
+		}
+		f.must(f.Close())
+		lost := f.segments[3].path
+		restore := f.hide(lost)
+		if isMissing {
+			f.must(os.Remove(lost))
+		}
+		delete(f.model, idOf(0))
+		var sizes []int64
+		f.crash()
+		for range 6 {
+			for range 30 {
+				f.must(f.append(idOf(1), 0, 1))
+			}
+			f.crash()
+			used := f.model[idOf(1)]
+			used.released = len(used.entries)
+			f.Get(idOf(1)).Release(uint64(used.released))
+			f.compact()
+			sizes = append(sizes, f.Usage().Total)
+		}
+		if slices.Max(sizes) > sizes[0]+2*f.cfg.SegmentBytes {
+			t.Errorf("the files grow with each start: %v", sizes)
+		}
+		restore()
+		f.model[idOf(0)] = unopened
+		f.crash()
+		f.wantIntact()
+	}
+}
+
 func TestOtherFilesDoNoHarm(t *testing.T) {
 	f := newFixture(t, 1)
 	f.must(f.append(idOf(0), 0, 1))
@@ -379,7 +417,7 @@ func TestFilesStayWithinTheLimit(t *testing.T) {
 		}
 		return nil
 	}
-	f.SetLimit(limit)
+	f.SetLimit(limit, 0)
 	var writers errgroup.Group
 	for i := range logs {
 		l := f.Get(idOf(i))
