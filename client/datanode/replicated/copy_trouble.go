@@ -10,6 +10,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -75,6 +76,16 @@ func checkRoom(disk datanode.DiskUsage, bytes int64) error {
 		return fmt.Errorf("%w: it needs %d MiB, and the disk has %d MiB to spare", errNoRoom, (bytes+1<<20-1)>>20, max(0, roomForCopies(disk))>>20)
 	}
 	return nil
+}
+
+// awaitRoomForCopy waits for up to yieldTime, if the log can make the room that a copy lacks.
+func (s *storage) awaitRoomForCopy(ctx context.Context, bytes int64) {
+	for range yieldTime / maintenanceInterval {
+		disk := s.diskUsage()
+		if checkRoom(disk, bytes) == nil || !s.yieldLog(bytes-roomForCopies(disk)) || !sleep.For(ctx, maintenanceInterval) {
+			return
+		}
+	}
 }
 
 // checkSnapshotMayBegin returns an error if a snapshot doesn't fit beside others that are running,

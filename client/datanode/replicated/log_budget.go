@@ -30,6 +30,8 @@ const (
 	// The index of the log has 32 bytes for each record. So the log has at most one record for each
 	// minRecordBytes of its limit, or minLogRecords.
 	minRecordBytes, minLogRecords = 4 << 10, 2 << 20
+	// stuckPatience is how long stuck replicas may leave others no room within MaxLogBytes.
+	stuckPatience = 30 * time.Second
 	// minRoundPause separates the rounds of a log under pressure.
 	minRoundPause = 10 * time.Millisecond
 )
@@ -45,15 +47,16 @@ type logBudget struct {
 	limit, exempt atomic.Int64
 	// yielded is a lower limit that makes room for a copy, or nil.
 	yielded atomic.Pointer[yieldedLimit]
-	// stuckBytes is the sum of stuckLogBytes.
+	// stuckBytes is the sum of stuckLogBytes. It has last left room for the others at roomyAt.
 	stuckBytes atomic.Int64
+	roomyAt    time.Time
 	// whyFull is nil unless appends have recently found no room.
 	whyFull atomic.Pointer[string]
 	engine  engineSchedule
 	// saves are the running checkpoints. saved gets a value when one has ended.
-	saves     sync.WaitGroup
-	saveSlots *semaphore.Weighted
-	saved     chan struct{}
+	saves                   sync.WaitGroup
+	saveSlots, hangingSaves *semaphore.Weighted
+	saved                   chan struct{}
 }
 
 type yieldedLimit struct {
@@ -63,10 +66,11 @@ type yieldedLimit struct {
 
 func newLogBudget(cfg Config, disk int64) *logBudget {
 	return &logBudget{
-		maxBytes:  cmp.Or(cfg.MaxLogBytes, min(max(maxDefaultLogLimit, 2*cfg.LogBytes), disk/logLimitsPerDisk)),
-		engine:    engineSchedule{logBytes: cmp.Or(cfg.LogBytes, min(defaultLogBytes, disk/logsPerDisk))},
-		saveSlots: semaphore.NewWeighted(checkpointWorkers),
-		saved:     make(chan struct{}, 1),
+		maxBytes:     cmp.Or(cfg.MaxLogBytes, min(max(maxDefaultLogLimit, 2*cfg.LogBytes), disk/logLimitsPerDisk)),
+		engine:       engineSchedule{logBytes: cmp.Or(cfg.LogBytes, min(defaultLogBytes, disk/logsPerDisk))},
+		saveSlots:    semaphore.NewWeighted(checkpointWorkers),
+		hangingSaves: semaphore.NewWeighted(maxHangingSaves),
+		saved:        make(chan struct{}, 1),
 	}
 }
 
@@ -101,11 +105,12 @@ func (s *storage) awaitLogRound(ctx context.Context) bool {
 func (s *storage) shortenLog() error {
 	replicas := s.intact()
 	var retries []*replica
-	var stuck int64
+	var stuck, intactBytes int64
 	for _, r := range replicas {
 		r.watchTurn()
 		r.releaseLog()
 		stuck += r.stuckLogBytes()
+		intactBytes += r.log.FileBytes()
 		if r.needsAnotherSave() {
 			retries = append(retries, r)
 		}
@@ -113,9 +118,9 @@ func (s *storage) shortenLog() error {
 	s.budget.stuckBytes.Store(stuck)
 	s.startSaves(retries, (*replica).releaseSaved)
 	usage := s.logs.Usage()
-	limit := s.updateLogLimit(usage)
+	limit, exemptStuck := s.updateLogLimit(usage)
 	usage.Files -= s.budget.exempt.Load()
-	usage.Live -= s.budget.exempt.Load()
+	usage.Live = min(usage.Live, (intactBytes-exemptStuck)/8*7)
 	if s.engine != nil {
 		s.shortenEngineLog(replicas, usage.Appended)
 	}
@@ -165,10 +170,10 @@ func (s *storage) explainRefusals(replicas []*replica, usage sharedlog.Usage, li
 
 // updateLogLimit sets and returns the limit. It is lower than the configured one if the log would
 // take more than it leaves free, or its index too much memory. The logs of damaged replicas can't
-// be shortened, so they are exempt.
-func (s *storage) updateLogLimit(usage sharedlog.Usage) int64 {
+// be shortened, so they are exempt, and so is the returned part of the stuck ones.
+func (s *storage) updateLogLimit(usage sharedlog.Usage) (limit, exemptStuck int64) {
 	exempt := usage.Unclaimed + s.damagedLogBytes()
-	limit := s.budget.maxBytes
+	limit = s.budget.maxBytes
 	if maxRecords := max(minLogRecords, limit/minRecordBytes); usage.Records > maxRecords/2 {
 		limit = min(limit, usage.Live/usage.Records*maxRecords)
 	}
@@ -182,20 +187,35 @@ func (s *storage) updateLogLimit(usage sharedlog.Usage) int64 {
 		limit = 0
 	}
 	limit = max(limit, min(s.budget.maxBytes/4, lowestLogLimit))
-	// Stuck replicas may have got their share of a higher limit. The others still need a quarter.
-	exempt += min(max(0, s.budget.stuckBytes.Load()-limit/4*3), s.budget.maxBytes-limit)
+	exemptStuck = s.budget.exemptStuckBytes(limit)
 	s.budget.limit.Store(limit)
-	s.budget.exempt.Store(exempt)
-	s.logs.SetLimit(limit, exempt)
-	return limit
+	s.budget.exempt.Store(exempt + exemptStuck)
+	s.logs.SetLimit(limit, exempt+exemptStuck)
+	return limit, exemptStuck
 }
 
-// yieldLog shortens the log by missing bytes, if it can free that many.
-func (s *storage) yieldLog(missing int64) {
-	left := s.logs.LiveBytes() - s.damagedLogBytes() - missing
-	if s.budget.stuckBytes.Load() < stuckShare(left) {
-		s.budget.yielded.Store(&yieldedLimit{left, time.Now().Add(yieldTime)})
+// exemptStuckBytes returns what stuck replicas have beyond three quarters of limit. They may have
+// got it under a higher limit, and the others need the last quarter.
+func (b *logBudget) exemptStuckBytes(limit int64) int64 {
+	excess := max(0, b.stuckBytes.Load()-limit/4*3)
+	if excess <= b.maxBytes-limit {
+		b.roomyAt = time.Now()
 	}
+	if time.Since(b.roomyAt) < stuckPatience { // a slow checkpoint doesn't exceed MaxLogBytes
+		return min(excess, b.maxBytes-limit)
+	}
+	return excess
+}
+
+// yieldLog shortens the log by missing bytes, and reports whether it can free that many.
+func (s *storage) yieldLog(missing int64) bool {
+	usage := s.logs.Usage()
+	left := usage.Live - usage.Unclaimed - s.damagedLogBytes() - missing
+	if s.budget.stuckBytes.Load() >= stuckShare(left) {
+		return false
+	}
+	s.budget.yielded.Store(&yieldedLimit{left, time.Now().Add(yieldTime)})
+	return true
 }
 
 func (s *storage) damagedLogBytes() (bytes int64) {
@@ -203,7 +223,7 @@ func (s *storage) damagedLogBytes() (bytes int64) {
 	defer s.mu.Unlock()
 	for _, r := range s.replicas {
 		if r.ctx.Err() != nil {
-			bytes += r.log.Bytes()
+			bytes += r.log.FileBytes()
 		}
 	}
 	return bytes

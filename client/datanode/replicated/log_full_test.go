@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -268,6 +269,45 @@ func TestLowerLimitLeavesRoomBesideAStuckLog(t *testing.T) {
 	}
 }
 
+// After a crash, the follower doesn't know what is committed, and has no room for its snapshot.
+func TestUnconfirmedLogLeavesRoomForOthers(t *testing.T) {
+	const diskBytes = 200 << 20
+	simulateDisks(t, 1, func(t *testing.T, c *diskCluster) {
+		c.growStates("t", 512<<10)
+		c.must(c.CreateTable(t.Context(), frontend.KeyValueTable("other", 1, 3)))
+		_, followers := c.rolesOfFirstRegion()
+		n := followers[0]
+		s := c.service(n).storage
+		s.startSaves(s.intact(), (*replica).releaseSaved)
+		time.Sleep(3 * time.Second)
+		c.writeBytes("t", testLogLimit*7/16)
+		c.kill(n)
+		c.writeBytes("t", 2*testLogLimit)
+		room := diskBytes/20 + 128<<10 + logSize(n)
+		c.disks.Store(n, func() datanode.DiskUsage {
+			return datanode.DiskUsage{Total: diskBytes, Free: uint64(room - logSize(n)), Used: diskBytes * 19 / 20}
+		})
+		c.start(n)
+		time.Sleep(2 * time.Minute)
+		c.requireInSync("other", 3)
+		c.wantWrites("other", 1000, 100)
+	})
+}
+
+func TestLowerSettingLeavesRoomBesideAStuckLog(t *testing.T) {
+	simulateDisksOn(t, false, 1, func(t *testing.T, c *diskCluster) {
+		n := c.createLoneTable()
+		c.requireInSync("t", 3)
+		c.wantWrites("lone", 1000*8, 8) // their frames are a fifth of the files
+		c.kill(n)
+		n.faults.set("Snapshot", func() error { return errors.New("can't save") })
+		c.logLimit.Store(32 << 10)
+		c.start(n)
+		time.Sleep(2 * stuckPatience)
+		c.wantWrites("t", 300, 100) // t can't save either, so it has only its share
+	})
+}
+
 // restartWithoutLoneReplica restarts n, which can't open the last replica of the table lone.
 func (c *diskCluster) restartWithoutLoneReplica(n *node) {
 	n.stop()
@@ -295,7 +335,10 @@ func TestReplicaThatCannotBeOpenedKeepsNoLogOfOthers(t *testing.T) {
 func TestLogOfAReplicaThatCannotBeOpenedComesOnTop(t *testing.T) {
 	simulateDisksOn(t, false, 1, func(t *testing.T, c *diskCluster) {
 		n := c.createLoneTable()
-		c.writeBytes("lone", testLogLimit*7/16)
+		for range 100 { // compaction leaves the gaps that t makes
+			c.wantWrites("lone", 8<<10, 8<<10)
+			c.wantWrites("t", 800, 800)
+		}
 		c.requireInSync("t", 3)
 		c.logLimit.Store(testLogLimit / 64)
 		c.restartWithoutLoneReplica(n)
@@ -314,7 +357,18 @@ func TestOnlyTheFollowerThatLagsMostIsGivenUp(t *testing.T) {
 		c.nodes[4].stop()
 		c.writeBytes("five", testLogLimit*5/16)
 		c.nodes[3].stop()
+		time.Sleep(10 * time.Second)
+		leads := func(n *node) bool { return c.service(n).node.State(c.firstRegion("five")).Leads() }
+		leader := c.nodes[slices.IndexFunc(c.nodes[:3], leads)]
+		for _, n := range c.nodes[:3] {
+			if n != leader {
+				c.leaveRoom(n, 2*testLogLimit*31/32) // the followers reach their limit a little earlier
+			}
+		}
 		c.wantLogsWithinLimit(func() { c.writeBytes("five", testLogLimit*11/16) })
+		leader.stop()
+		time.Sleep(20 * time.Second)
+		c.start(leader)
 		for i, want := range map[int]int{3: 0, 4: 1} {
 			c.start(c.nodes[i])
 			time.Sleep(30 * time.Second)
@@ -344,5 +398,28 @@ func TestHangingCheckpointsDelayNoOther(t *testing.T) {
 		c.must(c.CreateTable(t.Context(), frontend.KeyValueTable("other", 1, 3)))
 		c.requireInSync("other", 3)
 		c.wantWrites("other", 2*testLogLimit, 32<<10)
+	})
+}
+
+func TestSlowCheckpointsAreBounded(t *testing.T) {
+	simulateDisksOn(t, false, 32, func(t *testing.T, c *diskCluster) {
+		c.wantWrites("t", 64, 1)
+		time.Sleep(3 * time.Second)
+		n := c.nodes[2]
+		var running atomic.Int64
+		var most atomic.Uint64
+		n.faults.set("Snapshot", func() error {
+			raise(&most, uint64(running.Add(1)))
+			defer running.Add(-1)
+			time.Sleep(20 * time.Second)
+			return nil
+		})
+		s := c.service(n).storage
+		s.startSaves(s.intact(), (*replica).releaseSaved)
+		time.Sleep(2 * time.Minute)
+		n.faults.set("Snapshot", nil)
+		if most.Load() != checkpointWorkers+maxHangingSaves {
+			t.Errorf("%d checkpoints ran at once", most.Load())
+		}
 	})
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -18,6 +17,8 @@ const (
 	syncDelay = 10 * time.Millisecond
 	// A state is busy if one call has kept it from changing for busyTime.
 	busyTime = 2 * time.Second
+	// maxHangingSaves may run beside checkpointWorkers. Each may have a copy of its state.
+	maxHangingSaves = 8
 )
 
 var errStateIsBusy = errors.New("a call of Apply, Snapshot or Hash has not returned")
@@ -28,8 +29,6 @@ type saveStatus struct {
 	running atomic.Bool
 	failed  atomic.Pointer[failedSave]
 	busy    atomic.Bool
-	// stalled gives up the slot of the running checkpoint, or is nil.
-	stalled atomic.Pointer[time.Timer]
 	// The rounds have found the turn taken since takenAt, with the state at takenSeq.
 	takenAt  time.Time
 	takenSeq uint64
@@ -85,18 +84,34 @@ func (s *storage) save(r *replica) {
 	r.noteSave(err)
 }
 
-// withSaveSlot limits the checkpoints that run at once. One that writes nothing for busyTime no
-// longer counts.
+// withSaveSlot limits the checkpoints that run at once. One that takes too long for its size may
+// hang, and then counts only towards maxHangingSaves.
 func (r *replica) withSaveSlot(save func() error) error {
-	slots := r.s.storage.budget.saveSlots
-	_ = slots.Acquire(context.Background(), 1) // it fails only with its context
-	release := sync.OnceFunc(func() { slots.Release(1) })
-	defer release()
-	stalled := time.AfterFunc(busyTime, release)
-	defer stalled.Stop()
-	r.saves.stalled.Store(stalled)
-	defer r.saves.stalled.Store(nil)
-	return save()
+	budget := r.s.storage.budget
+	patience := busyTime
+	if b, ok := r.backend.(*memoryBackend); ok {
+		patience += time.Duration(b.snapshotBytes()/minInstallRate) * time.Second
+	}
+	_ = budget.saveSlots.Acquire(context.Background(), 1) // it fails only with its context
+	var hangs bool
+	decided := make(chan struct{})
+	overdue := time.AfterFunc(patience, func() {
+		defer close(decided)
+		hangs = budget.hangingSaves.TryAcquire(1)
+		if hangs {
+			budget.saveSlots.Release(1)
+		}
+	})
+	err := save()
+	if !overdue.Stop() {
+		<-decided
+	}
+	if hangs {
+		budget.hangingSaves.Release(1)
+	} else {
+		budget.saveSlots.Release(1)
+	}
+	return err
 }
 
 // noteSave records the result of a checkpoint.
@@ -137,14 +152,19 @@ func (r *replica) whyStuck() error {
 	return nil
 }
 
-// stuckLogBytes returns what the replica can't free of its log. It is 0 unless it is stuck.
+// stuckLogBytes returns what the replica takes of the files and can't free. Unless it is stuck,
+// that is only the log that it has found at its start, until it learns what is committed.
 func (r *replica) stuckLogBytes() int64 {
+	last := r.LogEnd().Seq
 	if r.whyStuck() == nil {
-		return 0
+		if !r.mayNeedPreviousBuild() {
+			return 0
+		}
+		last = min(last, r.replayThrough)
 	}
 	r.retention.mu.Lock()
 	defer r.retention.mu.Unlock()
-	return r.log.BytesAfter(r.savableSeq())
+	return r.log.FileBytesBetween(r.savableSeq(), last)
 }
 
 // needsAnotherSave reports whether a failed checkpoint is due again, and the log needs it.
@@ -159,6 +179,10 @@ func stuckShare(limit int64) int64 { return limit / 8 * 5 }
 // checkLogMayGrow returns an error if the replica can't shorten its log, and has used its share.
 // Together, such replicas leave a quarter of the limit to the others.
 func (r *replica) checkLogMayGrow() error {
+	cause := r.whyStuck()
+	if cause == nil {
+		return nil
+	}
 	own := r.stuckLogBytes()
 	s := r.s.storage
 	limit := s.budget.limit.Load()
@@ -168,5 +192,5 @@ func (r *replica) checkLogMayGrow() error {
 	if err := r.checkNotBlocked(); err != nil {
 		return err
 	}
-	return fmt.Errorf("%w: region %s can't save its state, and has used its share of the log: %w", datanode.ErrStorageFailed, r.info.Region, r.whyStuck())
+	return fmt.Errorf("%w: region %s can't save its state, and has used its share of the log: %w", datanode.ErrStorageFailed, r.info.Region, cause)
 }

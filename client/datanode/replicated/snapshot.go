@@ -121,18 +121,15 @@ func (r *replica) checkSnapshotRegion() error {
 	return nil
 }
 
-// snapshotWriter fails once its replica is closed, and shows that a checkpoint advances.
-type snapshotWriter struct {
-	r *replica
+// contextWriter fails once its context is done.
+type contextWriter struct {
+	ctx context.Context
 	io.Writer
 }
 
-func (w snapshotWriter) Write(p []byte) (int, error) {
-	if err := context.Cause(w.r.ctx); err != nil {
+func (w contextWriter) Write(p []byte) (int, error) {
+	if err := context.Cause(w.ctx); err != nil {
 		return 0, err
-	}
-	if stalled := w.r.saves.stalled.Load(); stalled != nil {
-		stalled.Reset(busyTime)
 	}
 	return w.Writer.Write(p)
 }
@@ -144,7 +141,7 @@ func (r *replica) withTempSnapshot(fill func(io.Writer) error, use func(path str
 		return err
 	}
 	defer func() { _ = os.Remove(file.Name()) }() // the next start removes leftovers
-	w := bufio.NewWriter(snapshotWriter{r, file})
+	w := bufio.NewWriter(contextWriter{r.ctx, file})
 	if err := cmp.Or(fill(w), w.Flush(), file.Sync(), file.Close()); err != nil {
 		return err
 	}

@@ -85,8 +85,8 @@ func (s *Store) frozen() map[uint32]bool {
 			frozen[id] = true
 		}
 	}
-	if hasUnopened {
-		for _, id := range s.damagedSegments {
+	for id, f := range s.segments {
+		if hasUnopened && f.hasUnread {
 			frozen[id] = true
 		}
 	}
@@ -158,7 +158,7 @@ func (s *Store) sparseSegments() (ids []uint32) {
 		eighths = 7
 	}
 	sparse := slices.DeleteFunc(s.deletable(), func(f *segmentFile) bool {
-		return f.live == 0 || f.live >= max(f.size*eighths/8, s.segmentBytes()/64)
+		return f.live == 0 || f.live >= max((f.size+f.trailing)*eighths/8, s.segmentBytes()/64)
 	})
 	slices.SortFunc(sparse, func(a, b *segmentFile) int { return cmp.Compare(a.live*b.size, b.live*a.size) })
 	for _, f := range sparse[:min(len(sparse), maxMovedSegments)] {

@@ -82,14 +82,26 @@ func (l *Log) BytesThrough(seq uint64) (bytes int64) {
 	return bytes
 }
 
-// BytesAfter returns what would be left after a Release of the entries up to seq.
-func (l *Log) BytesAfter(seq uint64) (bytes int64) {
+// FileBytes returns the most that the log takes of the segments after a Compact under pressure.
+func (l *Log) FileBytes() int64 {
 	l.s.mu.Lock()
 	defer l.s.mu.Unlock()
-	for _, c := range l.chunks[l.find(seq+1):] {
+	return fileBytes(l.bytes, len(l.chunks))
+}
+
+// FileBytesBetween is FileBytes for the entries after one entry, up to another.
+func (l *Log) FileBytesBetween(after, last uint64) int64 {
+	l.s.mu.Lock()
+	defer l.s.mu.Unlock()
+	if after >= last {
+		return 0
+	}
+	chunks := l.chunks[l.find(after+1):min(l.find(last)+1, len(l.chunks))]
+	var bytes int64
+	for _, c := range chunks {
 		bytes += int64(c.at.size)
 	}
-	return bytes
+	return fileBytes(bytes, len(chunks))
 }
 
 // EndLost reports whether damage may have removed entries after End. That lasts until a write.

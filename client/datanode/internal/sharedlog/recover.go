@@ -21,6 +21,9 @@ import (
 // than the records written since.
 const serialGap = 1 << 27
 
+// segmentGap ids are skipped if the newest segments are missing, so that those can return.
+const segmentGap = 1 << 10
+
 // foundRecord is a record without its entries.
 type foundRecord struct {
 	serial         uint64
@@ -81,6 +84,9 @@ func (r *recovery) run() (err error) {
 	if r.manifest == nil || r.reached < r.manifest.GetNextIndex() {
 		r.noteUnknownLoss()
 	}
+	if r.reached < r.manifest.GetNextIndex() {
+		r.s.newest += segmentGap
+	}
 	r.s.serial += serialGap
 	r.s.nextIndex = max(r.reached, r.manifest.GetNextIndex())
 	for id, found := range r.logs {
@@ -103,12 +109,6 @@ func (r *recovery) readSegment(info types.SegmentInfo) error {
 		r.noteUnknownLoss()
 	}
 	r.reached = info.BaseIndex
-	findings := r.s.findings
-	defer func() {
-		if r.s.findings > findings {
-			r.s.damagedSegments = append(r.s.damagedSegments, f.id)
-		}
-	}()
 	err := f.open(info, func(index uint64, at location, data []byte) {
 		r.reached, f.size = index+1, f.size+int64(at.size)
 		h, _, err := decodeHeader(data)
@@ -116,6 +116,7 @@ func (r *recovery) readSegment(info types.SegmentInfo) error {
 			r.add(h, at, index >= r.manifest.GetNextIndex())
 			return
 		}
+		f.hasUnread = true
 		r.s.noteDamage(f.path, fmt.Errorf("offset %d: %w", at.offset, err))
 		if index >= r.manifest.GetNextIndex() {
 			r.noteUnknownLoss()
@@ -128,6 +129,7 @@ func (r *recovery) readSegment(info types.SegmentInfo) error {
 	if !isDamage(err) {
 		return err
 	}
+	f.hasUnread = true
 	for _, l := range r.logs {
 		l.endLost = l.endLost || l.wasLost
 	}

@@ -16,8 +16,9 @@ import (
 	"github.com/metasrv/metasrv/client/datanode"
 )
 
-// frameHeaderBytes precede each record in the file format of raft-wal.
-const frameHeaderBytes = 8
+// In the file format of raft-wal, fileHeaderBytes begin a segment, and frameHeaderBytes precede
+// each record.
+const fileHeaderBytes, frameHeaderBytes = 32, 8
 
 // location is the place of a record.
 type location struct{ segment, offset, size uint32 }
@@ -30,6 +31,10 @@ type segmentFile struct {
 	// size is the bytes of all records, and live of those in use. length also counts their frames.
 	// Store.mu guards them.
 	size, live, length int64
+	// trailing is the part of length that follows the last batch of an earlier process.
+	trailing int64
+	// hasUnread is true if the start has found data in it that it could not read as records.
+	hasUnread bool
 }
 
 func (f *segmentFile) read(at location) ([]byte, error) {
@@ -92,16 +97,23 @@ func (f *segmentFile) open(info types.SegmentInfo, visit func(index uint64, at l
 	if err != nil {
 		return errors.Join(readErr, err)
 	}
-	return errors.Join(readErr, filer.DumpSegment(info.BaseIndex, info.ID, 0, 0, func(_ types.SegmentInfo, e types.LogEntry) (bool, error) {
+	end := uint32(fileHeaderBytes)
+	err = filer.DumpSegment(info.BaseIndex, info.ID, 0, 0, func(_ types.SegmentInfo, e types.LogEntry) (bool, error) {
 		if e.Index > frames.LastIndex() {
 			return false, nil
 		}
 		at, err := f.locate(frames, e)
 		if err == nil {
 			visit(e.Index, at, e.Data)
+			end = at.offset + at.size
 		}
 		return true, err
-	}))
+	})
+	// Padding and a frame end a batch. A damaged last batch looks like an interrupted one.
+	rest := data[min(int(end)+2*frameHeaderBytes, len(data)):]
+	f.trailing = int64(len(rest))
+	f.hasUnread = f.hasUnread || len(bytes.TrimRight(rest, "\x00")) > 0
+	return errors.Join(readErr, err)
 }
 
 func (f *segmentFile) locate(frames types.SegmentWriter, e types.LogEntry) (location, error) {

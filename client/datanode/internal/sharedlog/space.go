@@ -46,7 +46,7 @@ type Usage struct {
 	Files, Total int64
 	// Live is what would remain of Files without the unused records.
 	Live int64
-	// Unclaimed is the part of Live that is kept for logs that no open replica uses.
+	// Unclaimed is the most that is kept of Files for logs that no open replica uses.
 	Unclaimed int64
 	// Pending is for the appends that have not been stored yet.
 	Pending int64
@@ -65,7 +65,7 @@ func (s *Store) Usage() Usage {
 	u := Usage{Files: s.files, Pending: s.reserved + s.wanted, Appended: s.appended, Records: s.records, RefusedAt: s.refusedAt}
 	for _, l := range s.logs {
 		if !l.claimed {
-			u.Unclaimed += l.bytes
+			u.Unclaimed += fileBytes(l.bytes, len(l.chunks))
 		}
 	}
 	frozen := s.frozen()
@@ -75,7 +75,7 @@ func (s *Store) Usage() Usage {
 			u.Unclaimed += f.length
 			u.Live += f.length
 		} else if f.live > 0 {
-			u.Live += f.length * f.live / f.size
+			u.Live += (f.length - f.trailing) * f.live / f.size
 		}
 	}
 	return u
@@ -109,6 +109,9 @@ func PressureBytes(limit int64) int64 { return limit / 8 * 7 }
 // FullBytes returns the size of the files from which appends wait. The rest of the limit is for the
 // moves of one segment, and for the zeros after the last write.
 func FullBytes(limit int64) int64 { return limit - 2*(limit/segmentsPerLimit) }
+
+// fileBytes returns the most that records take of the segments. Compact leaves an eighth unused.
+func fileBytes(bytes int64, records int) int64 { return (bytes + int64(records)*frameBytes) / 7 * 8 }
 
 // segmentBytes returns the size at which a new segment begins. s.mu is held.
 func (s *Store) segmentBytes() int64 {

@@ -51,8 +51,6 @@ type Store struct {
 	segments map[uint32]*segmentFile
 	// newest is the id of the last segment.
 	newest uint32
-	// damagedSegments could not be read completely at the start.
-	damagedSegments []uint32
 	// nextIndex is the index of the next record in the segments. serial is the last serial number.
 	nextIndex, serial uint64
 	queue             []*write

@@ -380,6 +380,57 @@ func TestUnopenedLogKeepsItsRecordsAndNoOthers(t *testing.T) {
 	}
 }
 
+func TestDamagedLastBatchStaysForAnUnopenedLog(t *testing.T) {
+	f := newFixture(t, 2)
+	f.must(f.append(idOf(0), 0, 1))
+	at := f.Get(idOf(0)).chunks[0].at
+	path := f.segments[at.segment].path
+	f.must(f.Close())
+	f.overwrite(at)
+	delete(f.model, idOf(0))
+	f.crash()
+	f.must(f.append(idOf(1), 0, 1))
+	f.compact()
+	if _, err := os.Stat(path); err != nil {
+		t.Error(err)
+	}
+}
+
+// Each process leaves the zeros that it has written ahead.
+func TestRestartsLeaveNoUnusedSpace(t *testing.T) {
+	f := newFixture(t, 1)
+	for range 5 {
+		f.must(f.append(idOf(0), 0, 1))
+		f.crash()
+	}
+	f.must(f.append(idOf(0), 0, 1))
+	f.compact()
+	if u := f.Usage(); u.Files > 2*u.Total+pageBytes {
+		t.Errorf("the log has %+v", u)
+	}
+	f.wantIntact()
+}
+
+func TestNewestSegmentCanReturn(t *testing.T) {
+	f := newFixture(t, 2)
+	unopened := f.model[idOf(0)]
+	for f.newest < 2 {
+		f.must(f.append(idOf(0), 0, 1))
+	}
+	path := f.writer.file.path
+	f.must(f.Close())
+	f.must(os.Rename(path, path+".away"))
+	delete(f.model, idOf(0))
+	f.crash()
+	f.create(idOf(1))
+	f.compact()
+	f.must(f.Close())
+	f.must(os.Rename(path+".away", path))
+	f.model[idOf(0)] = unopened
+	f.crash()
+	f.wantIntact()
+}
+
 func TestOtherFilesDoNoHarm(t *testing.T) {
 	f := newFixture(t, 1)
 	f.must(f.append(idOf(0), 0, 1))
