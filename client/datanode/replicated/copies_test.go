@@ -283,3 +283,14 @@ func TestLeaderThatCannotReadItsRowsPausesItsSnapshots(t *testing.T) {
 		}
 	})
 }
+
+func TestLeaderWhoseScanHangsIsNamed(t *testing.T) {
+	simulateDisksOn(t, true, 1, func(t *testing.T, c *diskCluster) {
+		c.growStates("t", 256<<10)
+		leader, followers := c.rolesOfFirstRegion()
+		c.fallBehind(followers[0], "t")
+		defer hangOnce(leader, "Scan")()
+		c.start(followers[0])
+		c.awaitNotice("can't read its rows", errReadHangs.Error())
+	})
+}

@@ -79,9 +79,7 @@ func (b *diskBackend) leaveDamagedEngine() error {
 	if failed := m.failedMove.Load(); failed != nil && time.Now().Before(failed.retryAt) {
 		return nil
 	}
-	if disk := r.s.storage.diskUsage(); checkRoom(disk, b.snapshotBytes()) != nil {
-		r.s.storage.yieldLog(b.snapshotBytes() - roomForCopies(disk))
-	}
+	r.s.storage.awaitRoomForCopy(r.s.stopped, b.snapshotBytes())
 	var began time.Time
 	err := b.withSpare(func(spare *openMachine) error {
 		began = time.Now()
@@ -121,7 +119,7 @@ func (s *storage) reportEngine(report *metasrvpb.ProgramReport, replicas []*repl
 		switch failed := m.failedMove.Load(); {
 		case failed == nil:
 		case r.hasInSyncPeer():
-			waiting = fmt.Sprintf(". The replica of region %s is still in it: %.300s", r.info.Region, failed.cause)
+			waiting = fmt.Sprintf(". The replica of region %s is still in it: %s", r.info.Region, failed.cause)
 		case len(report.GetStranded()) < maxStrandedReports:
 			stranded := &metasrvpb.StrandedReplica{RegionId: uint64(r.info.Region), Cause: fmt.Sprintf("%.300s", failed.cause)}
 			report.Stranded = append(report.Stranded, stranded)

@@ -272,3 +272,32 @@ func TestOverrunMoveCostsNoReplica(t *testing.T) {
 		}
 	})
 }
+
+func TestMoveWaitsUntilTheLogHasMadeRoom(t *testing.T) {
+	const diskBytes = 200 << 20
+	c := &diskCluster{}
+	k := func(all *cluster) func(context.Context, Config) error {
+		c.cluster = all
+		return func(ctx context.Context, cfg Config) error {
+			cfg.LogBytes = 0
+			cfg.MaxLogBytes = 4 * testLogLimit
+			n := c.nodes[cfg.ID-1]
+			p := c.program(n, true)
+			p.openEngine = engineProgram(func(dir string) (fragileEngine, error) { return openFragileEngine(dir, n) }).openEngine
+			return runDatanode(ctx, cfg, p)
+		}
+	}
+	simulateWith(t, k, 4, func(*testing.T, *cluster) {
+		c.growStates("t", 512<<10)
+		c.writeBytes("t", 3<<20)
+		n := c.nodes[0]
+		room := diskBytes/20 + 1000 + logSize(n)
+		c.disks.Store(n, func() datanode.DiskUsage {
+			return datanode.DiskUsage{Total: diskBytes, Free: uint64(room - logSize(n)), Used: diskBytes / 2}
+		})
+		c.damageEngine(n, badRows, "no machine")
+		time.Sleep(30 * time.Second)
+		c.wantEngines(n, "link to engine-1", "engine-1")
+		c.wantDamagedReplicas(n, 0)
+	})
+}

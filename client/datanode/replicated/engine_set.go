@@ -193,7 +193,11 @@ func (s *engineSet) replaceIfDamaged() error {
 	}
 	s.all = append(s.all, next)
 	s.damagedLeft.Store(true)
-	s.last.Store(&replacement{at: time.Now(), cause: damage, minAge: min(max(minEngineAge, 2*last.minAge), maxEngineAge)})
+	minAge := minEngineAge
+	if time.Since(last.at) < 2*maxEngineAge {
+		minAge = min(2*last.minAge, maxEngineAge)
+	}
+	s.last.Store(&replacement{at: time.Now(), cause: damage, minAge: minAge})
 	s.logger.Error("the storage engine is damaged, and a new one replaces it; check the disk", "old", old.name(), "new", next.name(), "error", damage)
 	return nil
 }
@@ -230,7 +234,7 @@ func (s *engineSet) describeReplacement() string {
 	last := s.last.Load()
 	switch {
 	case last != nil && (s.damagedLeft.Load() || time.Since(last.at) < engineNoticeTime):
-		return fmt.Sprintf("%.300s", strings.ToValidUTF8(last.cause.Error(), "?"))
+		return fmt.Sprintf("%.150s", strings.ToValidUTF8(last.cause.Error(), "?"))
 	case s.damagedLeft.Load():
 		return "the damage was found before the node's last start"
 	}

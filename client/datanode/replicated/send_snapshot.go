@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/metasrv/metasrv/client"
@@ -21,17 +22,22 @@ const (
 	maxSlowdown = 8
 )
 
+var errReadHangs = errors.New("the storage hangs in reading the snapshot")
+
 // partWriter sends a snapshot in parts. limiter may be nil.
 type partWriter struct {
 	ctx     context.Context
 	send    func(part []byte) error
 	limiter *client.CopyLimiter
 	sent    int64
-	// failed is true once a Write has failed.
-	failed bool
+	// failed is true once a Write has failed. awaitsData is true between the calls of Write.
+	failed     bool
+	awaitsData atomic.Bool
 }
 
 func (w *partWriter) Write(p []byte) (int, error) {
+	w.awaitsData.Store(false)
+	defer w.awaitsData.Store(true)
 	for part := range slices.Chunk(p, w.limiter.PartSize(batchBytes)) {
 		err := w.limiter.Wait(w.ctx, len(part))
 		if err == nil {
@@ -85,9 +91,14 @@ func (s *sender) sendSnapshotWhenDue(ctx context.Context) (seq uint64, err error
 // sendSnapshot sends the state, and returns its last entry. It calls cancel if it stalls. admitted
 // is nil for a follower of release 0.4.0, which doesn't limit its bandwidth by itself.
 func (s *sender) sendSnapshot(ctx context.Context, cancel func(), admitted *datanodepb.AdmitResponse) (seq uint64, err error) {
-	stalled := time.AfterFunc(sendTimeout, cancel)
-	defer stalled.Stop()
 	w := &partWriter{ctx: ctx}
+	stalled := time.AfterFunc(sendTimeout, func() {
+		if w.awaitsData.Load() {
+			s.r.noteUnreadable(errReadHangs)
+		}
+		cancel()
+	})
+	defer stalled.Stop()
 	if s.Backlog > 0 || admitted == nil {
 		w.limiter = s.r.s.node.CopyLimiter()
 	}
@@ -108,7 +119,9 @@ func (s *sender) sendSnapshot(ctx context.Context, cancel func(), admitted *data
 		return sendInstall(stream, &datanodepb.InstallRequest{Data: part})
 	}
 	s.r.keepForFollower(s.Route, s.r.checkpointSeq.Load())
+	w.awaitsData.Store(true)
 	seq, err = s.r.backend.writeSnapshot(w)
+	w.awaitsData.Store(false)
 	switch {
 	case err == nil:
 		s.r.noteUnreadable(nil)
