@@ -29,6 +29,31 @@ type Cluster struct {
 	// verdict names the nodes and replicas that send heartbeats but can't serve.
 	verdict nodehealth.Verdict
 
+	// Nodes sets nodeData and the three fields after it.
+	nodeData
+	// Absent holds the replicas that are in the routes but missing on their nodes.
+	Absent map[metasrv.ReplicaID]heartbeat.NodeAbsence
+	// Unled lists the regions whose designated leader has not started leading, and is not blocked.
+	// Unable is the subset whose promotion has failed or timed out, by the leader's replica id.
+	Unled  []heartbeat.PendingPromotion
+	Unable map[metasrv.ReplicaID]heartbeat.PendingPromotion
+
+	// routeCache caches the routes of PUBLIC tables.
+	routeCache map[metasrv.TableID]*storagepb.RouteRecord
+	// tableCache caches decoded table records across observations. The records must not be
+	// modified.
+	tableCache     *router.TableCache
+	procedureNodes map[metasrv.NodeID]procedure.Node
+	// schedulerSettings caches the result of SchedulerSettings.
+	schedulerSettings decision.Settings
+	// needs caches the last result of needsOf.
+	needs tableNeeds
+	// storeNodes caches StoreNodes.
+	storeNodes map[metasrv.StoreID][]heartbeat.NodeStatus
+}
+
+// nodeData is what a Cluster knows about the nodes. The copies that With makes share it.
+type nodeData struct {
 	// nodesLoaded is true if Nodes has set the fields below.
 	nodesLoaded bool
 	// statuses lists the registered nodes, and nodes indexes them by id.
@@ -36,12 +61,6 @@ type Cluster struct {
 	nodes    map[metasrv.NodeID]heartbeat.NodeStatus
 	// fullDisks is the set of nodes that report NodeStat.disk_full.
 	fullDisks map[metasrv.NodeID]bool
-	// Absent holds the replicas that are in the routes but missing on their nodes.
-	Absent map[metasrv.ReplicaID]heartbeat.NodeAbsence
-	// Unled lists the regions whose designated leader has not started leading, and is not blocked.
-	// Unable is the subset whose promotion has failed or timed out, by the leader's replica id.
-	Unled  []heartbeat.PendingPromotion
-	Unable map[metasrv.ReplicaID]heartbeat.PendingPromotion
 	// expiredLeases is the set of nodes whose region lease has expired. Only IgnoreFailoverTimeouts
 	// fills it.
 	expiredLeases map[metasrv.NodeID]bool
@@ -61,18 +80,6 @@ type Cluster struct {
 	// nodeCache is the node cache that CacheNodes fills. It speeds up list requests, which may do a
 	// million lookups. Elections and moves leave it nil, because they need the latest heartbeat.
 	nodeCache map[metasrv.NodeID]*cachedNode
-	// routeCache caches the routes of PUBLIC tables.
-	routeCache map[metasrv.TableID]*storagepb.RouteRecord
-	// tableCache caches decoded table records across observations. The records must not be
-	// modified.
-	tableCache     *router.TableCache
-	procedureNodes map[metasrv.NodeID]procedure.Node
-	// schedulerSettings caches the result of SchedulerSettings.
-	schedulerSettings decision.Settings
-	// needs caches the last result of needsOf.
-	needs tableNeeds
-	// storeNodes caches StoreNodes.
-	storeNodes map[metasrv.StoreID][]heartbeat.NodeStatus
 }
 
 // cachedNode holds a node's address, registration and liveness.
@@ -182,12 +189,10 @@ func (c *Cluster) IsRouteCached(id metasrv.TableID) bool {
 // page of a list request. Nodes must be called first.
 func (c *Cluster) With(view state.View) *Cluster {
 	own := New(view, c.Tracker, nil, c.Now)
-	own.nodesLoaded, own.statuses, own.nodes = c.nodesLoaded, c.statuses, c.nodes
-	own.Absent, own.Unled, own.Unable, own.nodeCache = c.Absent, c.Unled, c.Unable, c.nodeCache
-	own.expiredLeases, own.fullDisks, own.failing = c.expiredLeases, c.fullDisks, c.failing
-	own.damaged, own.differences = c.damaged, c.differences
-	own.blocked = c.blocked
-	own.openings = c.openings
+	own.nodeData = c.nodeData
+	own.Absent = c.Absent
+	own.Unled = c.Unled
+	own.Unable = c.Unable
 	return own
 }
 

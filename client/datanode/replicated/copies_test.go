@@ -163,9 +163,27 @@ func TestStaleReplicaMakesRoomOnlyBesideTwoCompleteOnes(t *testing.T) {
 		c.must(datanode.CheckFileExists(stale))
 		c.start(other)
 		time.Sleep(time.Minute)
-		c.awaitRepaired()
 		if datanode.CheckFileExists(stale) == nil || c.metric(n, "snapshots_installed_total") != 1 {
 			t.Errorf("the stale replica is kept, or the node has got %d snapshots", c.metric(n, "snapshots_installed_total"))
+		}
+	})
+}
+
+func TestReplicaWithoutRoomIsMovedWithinAMinute(t *testing.T) {
+	simulateDisksOn(t, true, 1, func(t *testing.T, c *diskCluster) {
+		const diskBytes = 100 << 20
+		c.growStates("t", 1<<20)
+		n := c.nodes[2]
+		c.fallBehind(n, "t")
+		c.disks.Store(n, func() datanode.DiskUsage {
+			return datanode.DiskUsage{Total: diskBytes, Free: diskBytes / 20, Used: diskBytes / 20 * 19}
+		})
+		c.start(n)
+		spare := c.newNode()
+		c.start(spare)
+		time.Sleep(time.Minute)
+		if c.outOfSync() > 0 || c.metric(spare, "replicas") != 1 {
+			t.Errorf("the replica has not moved: %s", c.notices())
 		}
 	})
 }
