@@ -24,6 +24,9 @@ type engine struct {
 	background sync.WaitGroup
 }
 
+// diskUsage is replaced by tests.
+var diskUsage = vfs.Default.GetDiskUsage
+
 func openEngine(dir string) (*engine, error) {
 	e := &engine{garbage: garbage{counters: map[keyspace]*atomic.Uint64{}}, bulkSlots: make(chan struct{}, 2)}
 	options := &pebble.Options{
@@ -36,6 +39,14 @@ func openEngine(dir string) (*engine, error) {
 		L0CompactionThreshold:       8,
 		L0StopWritesThreshold:       1000,
 	}
+	// One compaction may rewrite all of level 0, so that level gets a twentieth of a small disk.
+	if disk, err := diskUsage(dir); err == nil {
+		const fileBytes, minFiles, maxFiles = 2 << 20, 4, 500
+		options.L0CompactionFileThreshold = int(min(max(disk.TotalBytes/20/fileBytes, minFiles), maxFiles))
+	}
+	// A file may overlap ten times its size in the next level, and a compaction rewrites that.
+	options.TargetFileSizes[1] = 1 << 20
+	options.TargetFileSizes[2] = 4 << 20
 	// Otherwise a flush may have to read a damaged file, and Sync would never return.
 	options.Experimental.DisableIngestAsFlushable = func() bool { return true }
 	if err := e.openChecked(dir, options); err != nil {

@@ -11,6 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/replicated"
 )
@@ -119,6 +121,23 @@ func TestGarbageGivesItsSpaceBack(t *testing.T) {
 }
 
 // The dropped machine has a file of its own, and shares another one.
+// The keys rise, so that no two files of level 0 overlap.
+func TestLevelZeroStaysSmallOnASmallDisk(t *testing.T) {
+	const diskBytes = 200 << 20
+	diskUsage = func(string) (vfs.DiskUsage, error) { return vfs.DiskUsage{TotalBytes: diskBytes}, nil }
+	defer func() { diskUsage = vfs.Default.GetDiskUsage }()
+	synctest.Test(t, func(t *testing.T) {
+		s := newStore(t)
+		for i := range 8 {
+			s.write(s.machine(fmt.Sprint(i)), 40, 100<<10)
+		}
+		synctest.Wait()
+		if size := s.db.Metrics().Levels[0].TablesSize; size > diskBytes/20 {
+			t.Errorf("level 0 has %d bytes", size)
+		}
+	})
+}
+
 func TestDropGivesTheSpaceBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStore(t)

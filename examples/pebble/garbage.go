@@ -22,7 +22,7 @@ const (
 	urgentBytes = 16 << 20
 	maxDelay    = 15 * time.Second
 	// One compaction rewrites about pieceBytes, so it needs little free space.
-	pieceBytes = 16 << 20
+	pieceBytes = 4 << 20
 	// The first exactWrites of a second are measured, then every second one of as many, and so on.
 	exactWrites = 50
 )
@@ -96,6 +96,7 @@ func (g *garbage) due(size func(keyspace) uint64) (due map[keyspace]*atomic.Uint
 // reclaimSpace compacts the keyspaces with much garbage, until ctx is done.
 func (e *engine) reclaimSpace(ctx context.Context) {
 	compactedAt := time.Now()
+	retryPause := maxDelay
 	for pause(ctx, time.Second) {
 		e.garbage.puts.Store(0)
 		e.garbage.deletes.Store(0)
@@ -107,9 +108,12 @@ func (e *engine) reclaimSpace(ctx context.Context) {
 		for _, k := range slices.Sorted(maps.Keys(due)) {
 			err = cmp.Or(err, e.compact(ctx, k, due[k]))
 		}
-		if err != nil && ctx.Err() == nil {
-			slog.Warn("a compaction has failed, so some disk space is not freed yet", "error", err)
-			pause(ctx, maxDelay)
+		if err == nil {
+			retryPause = maxDelay
+		} else if ctx.Err() == nil { // each attempt may fill the disk
+			slog.Warn("a compaction has failed, so some disk space is not freed yet", "error", err.Error())
+			pause(ctx, retryPause)
+			retryPause = min(4*retryPause, time.Hour)
 		}
 		compactedAt = time.Now()
 	}
