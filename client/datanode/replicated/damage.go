@@ -40,6 +40,15 @@ func (r *replica) fail(cause error) error {
 	return context.Cause(r.ctx)
 }
 
+// countDamageAtStart counts the replicas that the Node could not open, also for a bad replica.pb.
+func (s *service) countDamageAtStart() {
+	for _, id := range s.storage.logs.Unclaimed() {
+		if state := s.node.State(id.Region); state.ID == id.Replica && state.Damage != nil {
+			s.metrics.damagedReplicas.Inc()
+		}
+	}
+}
+
 // failRead is fail for data that can't be read. The last in-sync replica goes on with its other
 // rows, because nothing could replace it.
 func (r *replica) failRead(cause error) error {

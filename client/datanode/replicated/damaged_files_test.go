@@ -274,3 +274,16 @@ func TestDamageAfterACrashLosesNoWrite(t *testing.T) {
 		}
 	})
 }
+
+func TestDamagedRecordIsCounted(t *testing.T) {
+	simulateBothKinds(t, 1, func(t *testing.T, c *cluster) {
+		n := c.nodes[0]
+		n.stop()
+		records, err := filepath.Glob(filepath.Join(n.dir, "region-*", "replica.pb"))
+		c.must(err)
+		c.must(os.WriteFile(records[0], []byte("damaged"), 0o600))
+		c.start(n)
+		time.Sleep(time.Minute)
+		c.wantDamagedReplicas(n, 1)
+	})
+}

@@ -124,7 +124,9 @@ func (s *service) openReplica(info datanode.ReplicaInfo) (*replica, error) {
 		if errors.Is(err, errOtherKind) {
 			s.fail(err) // metasrv would replace all replicas
 		}
-		s.metrics.damagedReplicas.Inc()
+		if s.opened.Load() {
+			s.metrics.damagedReplicas.Inc()
+		}
 		return nil, errors.Join(err, r.Close())
 	}
 	s.storage.add(r)

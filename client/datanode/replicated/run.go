@@ -134,6 +134,7 @@ func (s *service) open(cfg Config) (err error) {
 	if err != nil {
 		return err
 	}
+	s.countDamageAtStart()
 	s.opened.Store(true)
 	s.metrics.addGauges(s.storage, s.copies)
 	s.peers = newPool(s.node.Client(), s.node.Self().Cluster, cfg.DialOptions)
