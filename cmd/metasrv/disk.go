@@ -1,60 +1,14 @@
 package main
 
 import (
-	"errors"
-	"strconv"
-	"strings"
-
 	"github.com/spf13/pflag"
 
+	"github.com/metasrv/metasrv/internal/bytesize"
 	"github.com/metasrv/metasrv/server"
 )
 
 // addDiskFlags adds the --min-free-disk flag, which "metasrv server" and "metasrv dev" share.
 func addDiskFlags(flags *pflag.FlagSet, cfg *server.Config) {
-	flags.Var((*byteSize)(&cfg.MinFreeDisk), "min-free-disk",
+	flags.Var((*bytesize.Flag)(&cfg.MinFreeDisk), "min-free-disk",
 		"`SIZE` free space that the disk of --data-dir needs, such as 256MiB or 0; with less, writes are refused, and reads go on")
 }
-
-// byteSize is a flag value for a size in bytes, such as 256MiB.
-type byteSize uint64
-
-// sizeUnits lists the accepted size suffixes. A bare "M" is rejected, because it could mean MB or
-// MiB.
-var sizeUnits = []struct {
-	name  string
-	bytes uint64
-}{
-	{"TiB", 1 << 40}, {"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10},
-	{"TB", 1e12}, {"GB", 1e9}, {"MB", 1e6}, {"KB", 1e3}, {"B", 1},
-}
-
-// Set parses a size, which is a number with or without a unit. Without a unit, it is in bytes.
-func (b *byteSize) Set(s string) error {
-	number, factor := strings.ToLower(strings.TrimSpace(s)), uint64(1)
-	for _, u := range sizeUnits {
-		if n, found := strings.CutSuffix(number, strings.ToLower(u.name)); found {
-			number, factor = strings.TrimSpace(n), u.bytes
-			break
-		}
-	}
-	n, err := strconv.ParseUint(number, 10, 64)
-	if err != nil || n > 1<<62/factor {
-		return errors.New("must be a size such as 256MiB or 1GB, or a number of bytes")
-	}
-	*b = byteSize(n * factor)
-	return nil
-}
-
-// String returns the size in the largest unit that gives a whole number.
-func (b *byteSize) String() string {
-	for _, u := range sizeUnits {
-		if n := uint64(*b); n >= u.bytes && n%u.bytes == 0 {
-			return strconv.FormatUint(n/u.bytes, 10) + u.name
-		}
-	}
-	return "0"
-}
-
-// Type returns the name of the flag's type.
-func (*byteSize) Type() string { return "size" }

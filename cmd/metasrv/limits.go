@@ -3,6 +3,7 @@ package main
 import (
 	"github.com/spf13/pflag"
 
+	"github.com/metasrv/metasrv/internal/bytesize"
 	"github.com/metasrv/metasrv/server"
 )
 
@@ -14,7 +15,7 @@ func addLimitFlags(flags *pflag.FlagSet, l *server.Limits) {
 	flags.Uint32Var(&l.ConcurrentStreams, "max-concurrent-streams", l.ConcurrentStreams,
 		"`N` requests and streams at a time on one connection; 0: no limit")
 	flags.IntVar(&l.RequestsInflight, "max-requests-inflight", l.RequestsInflight, "`N` requests at a time, of all clients; 0: no limit")
-	flags.Var((*byteSize)(&l.RequestMemory), "max-request-memory",
+	flags.Var((*bytesize.Flag)(&l.RequestMemory), "max-request-memory",
 		"`SIZE` size of all requests above 4 KiB that are received and handled at a time, at least 16MiB; 0: no limit")
 	flags.IntVar(&l.Streams, "max-streams", l.Streams, "`N` watches and other streams at a time, of all clients; 0: no limit")
 	flags.IntVar(&l.StreamsPerCaller, "max-streams-per-caller", l.StreamsPerCaller,

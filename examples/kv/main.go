@@ -21,11 +21,11 @@ func main() {
 	cfg.RegisterFlags(flag.CommandLine)
 	cfg.RegisterStartupFlags(flag.CommandLine)
 	cfg.RegisterTLSFlags(flag.CommandLine)
+	cfg.RegisterLogFlags(flag.CommandLine)
 	flag.StringVar(&cfg.ListenAddr, "listen", "", "local `host:port`, if it differs from -addr")
 	flag.StringVar(&cfg.MetricsAddr, "metrics", "", "`host:port` for Prometheus")
 	location := flag.String("store", "", "keep the data in this shared `folder` or s3://BUCKET/PREFIX, instead of -dir")
 	storeID := flag.Uint64("store-id", 0, "`id` of the store for create-shared, if the cluster has several")
-	flag.Int64Var(&cfg.MaxLogBytes, "max-log-bytes", 0, "limit of the log, which is kept for absent followers (default a sixth of the disk, up to 8 GiB)")
 	flag.Parse()
 	if err := run(cfg, *location, *storeID, flag.Args()); err != nil {
 		fmt.Fprintln(os.Stderr, "kv:", err)

@@ -32,10 +32,10 @@ func main() {
 	cfg.RegisterFlags(flag.CommandLine)
 	cfg.RegisterStartupFlags(flag.CommandLine)
 	cfg.RegisterTLSFlags(flag.CommandLine)
+	cfg.RegisterLogFlags(flag.CommandLine)
 	flag.StringVar(&cfg.ListenAddr, "listen", "", "local `host:port`, if it differs from -addr")
 	flag.StringVar(&cfg.MetricsAddr, "metrics", "", "`host:port` for Prometheus")
 	flag.Int64Var(&cfg.LogBytes, "log-bytes", 0, "size of the log at which Pebble flushes (default 128 MiB)")
-	flag.Int64Var(&cfg.MaxLogBytes, "max-log-bytes", 0, "limit of the log, which is kept for absent followers (default a sixth of the disk, up to 8 GiB)")
 	flag.Usage = func() {
 		fmt.Fprintln(os.Stderr, errUsage)
 		flag.PrintDefaults()

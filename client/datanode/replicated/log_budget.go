@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"slices"
 	"strings"
@@ -16,6 +17,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
+	"github.com/metasrv/metasrv/internal/bytesize"
 	"github.com/metasrv/metasrv/internal/sleep"
 )
 
@@ -72,6 +74,22 @@ func newLogBudget(cfg Config, disk int64) *logBudget {
 		hangingSaves: semaphore.NewWeighted(maxHangingSaves),
 		saved:        make(chan struct{}, 1),
 	}
+}
+
+// RegisterLogFlags defines the flag -max-log-bytes, which sets c.MaxLogBytes.
+func (c *Config) RegisterLogFlags(flags *flag.FlagSet) {
+	const usage = "`size` of the log that is kept for absent followers, from 1MiB (default a sixth of the disk, up to 8GiB)"
+	flags.Func("max-log-bytes", usage, func(text string) error {
+		var size bytesize.Flag
+		if err := size.Set(text); err != nil {
+			return err
+		}
+		if size != 0 && int64(size) < minLogLimit {
+			return fmt.Errorf("is %d bytes, but must be at least 1MiB, or 0 for a share of the disk", size)
+		}
+		c.MaxLogBytes = int64(size)
+		return nil
+	})
 }
 
 // checkLogSizes returns an error for a setting that can't be meant.

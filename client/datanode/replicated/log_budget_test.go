@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -214,5 +215,16 @@ func TestLogLimitInOtherUnitsIsRefused(t *testing.T) {
 	err := Run(t.Context(), cfg, func(datanode.ReplicaInfo) counters { return counters{} })
 	if !errors.Is(err, metasrv.ErrInvalidArgument) || !strings.Contains(err.Error(), "512 bytes") {
 		t.Error(err)
+	}
+}
+
+func TestLogFlag(t *testing.T) {
+	for text, want := range map[string]int64{"1GB": 1e9, "64 MiB": 64 << 20, "8000000": 8e6, "0": 0, "512": -1, "-1": -1, "1e9": -1} {
+		var cfg Config
+		flags := flag.NewFlagSet("", flag.ContinueOnError)
+		cfg.RegisterLogFlags(flags)
+		if err := flags.Set("max-log-bytes", text); (err != nil) != (want < 0) || cfg.MaxLogBytes != max(want, 0) {
+			t.Errorf("%q sets %d, with the error %v", text, cfg.MaxLogBytes, err)
+		}
 	}
 }
