@@ -37,6 +37,9 @@ func exampleProblems() map[string][]health.Problem {
 			health.ReplicasDamaged(slices.Repeat([]health.Damage{{Node: 1, Region: 1024 << 32, Cause: "wrong checksum"}}, 1000), false),
 		},
 		"LastCopiesDamaged": {health.LastCopiesDamaged([]health.Damage{{Node: 1, Region: 1024 << 32, Cause: "wrong checksum"}})},
+		"LogIsFull":         {health.LogIsFull(1, "its limit is 64 MiB", 2)},
+		"EngineWasReplaced": {health.EngineWasReplaced(1, "wrong checksum", 0)},
+		"CopiesFail":        failedCopies(),
 		"ReplicasStranded":  {health.ReplicasStranded([]health.Damage{{Node: 1, Region: 1024 << 32, Cause: "wrong checksum"}})},
 		"ReplicasDiffer": {
 			health.ReplicasDiffer([]health.Difference{{Region: 1024 << 32, Nodes: []metasrv.NodeID{1}, HasMajority: true}}, true),
@@ -189,6 +192,16 @@ func exampleProblems() map[string][]health.Problem {
 			health.RegionsUnderReplicated(2, r, true))
 	}
 	return all
+}
+
+// failedCopies returns a problem for each cause.
+func failedCopies() (problems []health.Problem) {
+	for cause := range metasrvpb.FailedCopy_Cause_name {
+		failed := nodehealth.FailedCopy{Party: nodehealth.Party{Node: 1, Region: 1024 << 32}, Error: "why", FitsInPlace: true}
+		failed.Cause = metasrvpb.FailedCopy_Cause(cause)
+		problems = append(problems, health.CopiesFail([]nodehealth.FailedCopy{failed}))
+	}
+	return problems
 }
 
 // Each health problem has a kind, a severity, subjects, and a command that fixes it or that waits

@@ -54,7 +54,7 @@ func EngineWasReplaced(node metasrv.NodeID, why string, others int) Problem {
 	return notice("replaced_engine", "node %d has replaced a damaged storage engine: %s%s", node, why, alsoOtherNodes(others)).
 		suchAs(nodeSubject(node)).
 		advise("Its replicas move to the new engine by themselves. Check the node's disk").
-		inspect("If the disk is failing, move the replicas away", fmt.Sprintf("metactl node drain %d", node))
+		drain("If it is failing, move the replicas away", node)
 }
 
 func alsoOtherNodes(count int) string {
