@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"strings"
 	"testing"
 	"time"
@@ -168,13 +169,17 @@ func (c pollingContext) Err() error {
 func TestReplicaIsListedWhileItsCopyGetsChecksums(t *testing.T) {
 	t.Parallel()
 	c := startCopied(t, 3, 0)
+	path := filepath.Join(c.folder, c.follower.File())
 	ctx := pollingContext{t.Context(), func() {
+		if !strings.Contains(string(debug.Stack()), "addChecksums") {
+			return // database/sql also polls, in goroutines that may run late
+		}
 		if _, err := c.store.Replica(region); err != nil {
 			t.Error(err)
 		}
 	}}
 	must(t, c.install(ctx, t, c.snapshot(t)))
-	if !pagesums.IsComplete(filepath.Join(c.folder, c.follower.File())) {
+	if !pagesums.IsComplete(path) {
 		t.Error("the copy has no checksums")
 	}
 }
