@@ -50,6 +50,7 @@ func makeGarbageIn(t *testing.T, procs string) {
 	setMemoryLimit(slog.New(slog.DiscardHandler))
 	fmt.Printf("may use %d MiB\n", debug.SetMemoryLimit(-1)>>20)
 	debug.SetGCPercent(maxGCPercent)
+	runtime.GOMAXPROCS(1) // on a busy machine, a second thread of the collector could fall behind
 	state := make([][]byte, 60)
 	for i := range 2000 {
 		state[i%len(state)] = bytes.Repeat([]byte{1}, 1<<20)
