@@ -105,7 +105,7 @@ func (c *diskCluster) growStates(table string, total int) {
 // giveUpLog releases the saved entries whoever needs them.
 func (r *replica) giveUpLog() {
 	for r.keptLogBytes() > 0 {
-		r.giveUpOldestNeed()
+		r.giveUpOldestNeed(1)
 	}
 	r.releaseSaved()
 }

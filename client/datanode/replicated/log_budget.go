@@ -136,9 +136,9 @@ func (s *storage) shortenLog() error {
 	s.budget.stuckBytes.Store(stuck)
 	s.startSaves(retries, (*replica).releaseSaved)
 	usage := s.logs.Usage()
-	limit, exemptStuck := s.updateLogLimit(usage)
+	limit, counted := s.updateLogLimit(usage, intactBytes)
 	usage.Files -= s.budget.exempt.Load()
-	usage.Live = min(usage.Live, (intactBytes-exemptStuck)/8*7)
+	usage.Live = min(usage.Live, counted)
 	if s.engine != nil {
 		s.shortenEngineLog(replicas, usage.Appended)
 	}
@@ -163,7 +163,7 @@ func (s *storage) makeRoom(replicas []*replica, usage sharedlog.Usage, limit int
 	}
 	// Compaction leaves up to an eighth of a segment unused, so it can't make room beside more.
 	if kept := live - savable; used > sharedlog.FullBytes(limit) && kept > limit/32*25 {
-		s.giveUpLargestLogs(replicas, kept-limit/2)
+		s.giveUpLargestLogs(replicas, kept, limit)
 	}
 }
 
@@ -179,8 +179,11 @@ func (s *storage) explainRefusals(replicas []*replica, usage sharedlog.Usage, li
 	}
 	if shares, _ := largestFirst(replicas, func(r *replica) int64 { return r.log.Bytes() }); len(shares) > 0 {
 		why += fmt.Sprintf(", of which region %s has %d MiB", shares[0].info.Region, shares[0].bytes>>20)
+		busy := slices.IndexFunc(shares, func(share logShare) bool { return share.saves.busy.Load() })
 		if cause := shares[0].whyStuck(); cause != nil {
 			why += fmt.Sprintf(" that it can't free: %.200s", strings.ToValidUTF8(cause.Error(), "?"))
+		} else if busy >= 0 { // other checkpoints may wait for its slot
+			why += fmt.Sprintf("; in region %s, %v", shares[busy].info.Region, errStateIsBusy)
 		}
 	}
 	s.budget.whyFull.Store(&why)
@@ -188,9 +191,10 @@ func (s *storage) explainRefusals(replicas []*replica, usage sharedlog.Usage, li
 
 // updateLogLimit sets and returns the limit. It is lower than the configured one if the log would
 // take more than it leaves free, or its index too much memory. The logs of damaged replicas can't
-// be shortened, so they are exempt, and so is the returned part of the stuck ones.
-func (s *storage) updateLogLimit(usage sharedlog.Usage) (limit, exemptStuck int64) {
-	exempt := usage.Unclaimed + s.damagedLogBytes()
+// be shortened, so they are exempt, and so is a part of the stuck ones. counted is the size of the
+// other records. intactBytes is the sum of FileBytes for the intact replicas.
+func (s *storage) updateLogLimit(usage sharedlog.Usage, intactBytes int64) (limit, counted int64) {
+	exempt := min(usage.Unclaimed+s.damagedLogBytes(), usage.Files)
 	limit = s.budget.maxBytes
 	if maxRecords := max(minLogRecords, limit/minRecordBytes); usage.Records > maxRecords/2 {
 		limit = min(limit, usage.Live/usage.Records*maxRecords)
@@ -205,11 +209,13 @@ func (s *storage) updateLogLimit(usage sharedlog.Usage) (limit, exemptStuck int6
 		limit = 0
 	}
 	limit = max(limit, min(s.budget.maxBytes/4, lowestLogLimit))
-	exemptStuck = s.budget.exemptStuckBytes(limit)
+	exemptStuck := s.budget.exemptStuckBytes(limit)
+	counted = (intactBytes - exemptStuck) / 8 * 7
+	exempt = min(exempt+exemptStuck, max(0, usage.Files-counted)) // FileBytes is an upper bound
 	s.budget.limit.Store(limit)
-	s.budget.exempt.Store(exempt + exemptStuck)
-	s.logs.SetLimit(limit, exempt+exemptStuck)
-	return limit, exemptStuck
+	s.budget.exempt.Store(exempt)
+	s.logs.SetLimit(limit, exempt)
+	return limit, counted
 }
 
 // exemptStuckBytes returns what stuck replicas have beyond three quarters of limit. They may have
@@ -274,9 +280,9 @@ func firstShares(shares []logShare, bytes int64) (replicas []*replica) {
 	return replicas
 }
 
-// giveUpLargestLogs stops keeping excess bytes for others. So a few busy regions need snapshots,
-// and the others don't. A log that a running copy needs goes last.
-func (s *storage) giveUpLargestLogs(replicas []*replica, excess int64) {
+// giveUpLargestLogs shortens the largest logs, of kept bytes in all. So a few busy regions need
+// snapshots, and the others don't. A log that a running copy needs goes last.
+func (s *storage) giveUpLargestLogs(replicas []*replica, kept, limit int64) {
 	shares, _ := largestFirst(replicas, (*replica).keptLogBytes)
 	var idle, copied []logShare
 	for _, share := range shares {
@@ -287,8 +293,9 @@ func (s *storage) giveUpLargestLogs(replicas []*replica, excess int64) {
 		}
 	}
 	var unsaved []*replica
-	for _, r := range firstShares(slices.Concat(idle, copied), excess) {
-		r.giveUpOldestNeed()
+	eighths := uint64(max(1, 8*(kept-limit)/kept)) // more than one only if the limit has fallen
+	for _, r := range firstShares(slices.Concat(idle, copied), kept-limit/2) {
+		r.giveUpOldestNeed(eighths)
 		unwanted := r.savableLogBytes()
 		r.releaseSaved()
 		if r.savableLogBytes() > unwanted/2 { // otherwise the last checkpoint has freed enough

@@ -379,25 +379,91 @@ func TestOnlyTheFollowerThatLagsMostIsGivenUp(t *testing.T) {
 	})
 }
 
-func TestHangingCheckpointsDelayNoOther(t *testing.T) {
-	simulateDisksOn(t, false, checkpointWorkers, func(t *testing.T, c *diskCluster) {
-		c.writeBytes("t", 768<<10)
-		time.Sleep(3 * time.Second)
-		n := c.nodes[2]
-		hang := make(chan struct{})
-		defer close(hang)
-		var calls atomic.Int64
-		n.faults.set("Snapshot", func() error {
-			if calls.Add(1) <= checkpointWorkers {
-				<-hang
-			}
-			return nil
+func TestIdleFollowerMakesRoomForACopyInTime(t *testing.T) {
+	const diskBytes, copyBytes = 400 << 20, 19 << 20
+	simulateDisksOn(t, true, 1, func(t *testing.T, c *diskCluster) {
+		c.logLimit.Store(32 << 20)
+		for _, n := range c.nodes {
+			n.stop()
+			c.start(n)
+			time.Sleep(20 * time.Second)
+		}
+		_, followers := c.rolesOfFirstRegion()
+		followers[1].stop()
+		c.writeBytes("t", 24<<20)
+		time.Sleep(5 * time.Second)
+		n := followers[0]
+		room := diskBytes/20 + logSize(n)
+		c.disks.Store(n, func() datanode.DiskUsage {
+			return datanode.DiskUsage{Total: diskBytes, Free: uint64(room - logSize(n)), Used: diskBytes / 2}
 		})
 		s := c.service(n).storage
-		s.startSaves(s.intact(), (*replica).releaseSaved)
-		c.must(c.CreateTable(t.Context(), frontend.KeyValueTable("other", 1, 3)))
-		c.requireInSync("other", 3)
-		c.wantWrites("other", 2*testLogLimit, 32<<10)
+		s.awaitRoomForCopy(t.Context(), copyBytes)
+		c.must(checkRoom(s.diskUsage(), copyBytes))
+	})
+}
+
+func TestLogOfADamagedReplicaLeavesNoExtraRoomToOthers(t *testing.T) {
+	n := newLocalNode(t, countersProgram(1<<30))
+	entries := increments(1, 140)
+	for _, e := range entries {
+		e.Value = make([]byte, 50<<10)
+	}
+	damaged := n.replica(1)
+	n.follow(damaged, 0, 1, 0, entries...)
+	n.must(damaged.Close())
+	intact := n.replica(2)
+	n.follow(intact, 0, 1, 0, entries[:10]...)
+	n.must(n.storage.shortenLog())
+	if counted := n.storage.logs.Usage().Files - n.storage.budget.exempt.Load(); counted < intact.log.Bytes() {
+		t.Errorf("%d bytes count towards the limit, but the intact log has %d", counted, intact.log.Bytes())
+	}
+}
+
+// saveWithHangs saves all regions of n. The first checkpoints are slow, and the next ones hang
+// until the test ends. It then creates the table other.
+func (c *diskCluster) saveWithHangs(n *node, slow, hanging int64) (end func()) {
+	c.wantWrites("t", 64, 1)
+	time.Sleep(3 * time.Second)
+	hang := make(chan struct{})
+	var calls atomic.Int64
+	n.faults.set("Snapshot", func() error {
+		switch call := calls.Add(1); {
+		case call <= slow:
+			time.Sleep(20 * time.Second)
+		case call <= slow+hanging:
+			<-hang
+		}
+		return nil
+	})
+	s := c.service(n).storage
+	s.startSaves(s.intact(), (*replica).releaseSaved)
+	time.Sleep(time.Minute)
+	c.must(c.CreateTable(c.t.Context(), frontend.KeyValueTable("other", 1, 3)))
+	c.requireInSync("other", 3)
+	return func() { close(hang) }
+}
+
+func TestHangingCheckpointsDelayNoOther(t *testing.T) {
+	for name, slow := range map[string]int64{"alone": 0, "after slow ones": maxHangingSaves} {
+		t.Run(name, func(t *testing.T) {
+			simulateDisksOn(t, false, 32, func(_ *testing.T, c *diskCluster) {
+				defer c.saveWithHangs(c.nodes[2], slow, checkpointWorkers)()
+				c.wantWrites("other", 2*testLogLimit, 32<<10)
+			})
+		})
+	}
+}
+
+func TestStatusNamesACheckpointThatKeepsOthersWaiting(t *testing.T) {
+	simulateDisksOn(t, false, 32, func(t *testing.T, c *diskCluster) {
+		defer c.saveWithHangs(c.nodes[2], 0, checkpointWorkers+maxHangingSaves)()
+		for range 2 * testLogLimit / (32 << 10) {
+			if _, err := c.Write(t.Context(), "other", "k", make([]byte, 32<<10)); err != nil {
+				break
+			}
+		}
+		c.awaitNotice("no room in the log of node 3", "in region 1024/", "has not returned")
 	})
 }
 

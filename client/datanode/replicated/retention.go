@@ -216,8 +216,8 @@ func (r *replica) isBeingCopied() bool {
 
 // giveUpOldestNeed stops keeping the log for those who need the most of it. Such a follower then
 // needs a snapshot, and the target of a split begins again. Only the region leader knows which
-// follower is next, so the other replicas give up the oldest eighth.
-func (r *replica) giveUpOldestNeed() {
+// follower is next, so the other replicas give up the oldest eighths.
+func (r *replica) giveUpOldestNeed(eighths uint64) {
 	k := &r.retention
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -228,6 +228,6 @@ func (r *replica) giveUpOldestNeed() {
 	}
 	k.givenUpSeq = oldest + 1
 	if !r.s.node.State(r.info.Region).Leads() && k.replicatedSeq.Load() <= oldest {
-		k.givenUpSeq = oldest + (last-oldest+7)/8
+		k.givenUpSeq = oldest + ((last-oldest)*eighths+7)/8
 	}
 }

@@ -85,7 +85,7 @@ func (s *storage) save(r *replica) {
 }
 
 // withSaveSlot limits the checkpoints that run at once. One that takes too long for its size may
-// hang, and then counts only towards maxHangingSaves.
+// hang, and counts only towards maxHangingSaves as soon as there is room among those.
 func (r *replica) withSaveSlot(save func() error) error {
 	budget := r.s.storage.budget
 	patience := busyTime
@@ -93,16 +93,18 @@ func (r *replica) withSaveSlot(save func() error) error {
 		patience += time.Duration(b.snapshotBytes()/minInstallRate) * time.Second
 	}
 	_ = budget.saveSlots.Acquire(context.Background(), 1) // it fails only with its context
+	running, end := context.WithCancel(context.Background())
 	var hangs bool
 	decided := make(chan struct{})
 	overdue := time.AfterFunc(patience, func() {
 		defer close(decided)
-		hangs = budget.hangingSaves.TryAcquire(1)
+		hangs = budget.hangingSaves.Acquire(running, 1) == nil
 		if hangs {
 			budget.saveSlots.Release(1)
 		}
 	})
 	err := save()
+	end()
 	if !overdue.Stop() {
 		<-decided
 	}

@@ -190,7 +190,7 @@ func (s *storage) maintain(ctx context.Context, work *sync.WaitGroup) {
 	for name, job := range jobs {
 		work.Go(func() { s.repeat(name, awaitInterval, job) })
 	}
-	s.updateLogLimit(s.logs.Usage())
+	s.updateLogLimit(s.logs.Usage(), 0)
 	work.Go(func() { s.repeat("shorten the log", func() bool { return s.awaitLogRound(ctx) }, s.shortenLog) })
 }
 
