@@ -21,6 +21,8 @@ const (
 	// Due keyspaces wait until they have urgentBytes of garbage together, or for maxDelay.
 	urgentBytes = 16 << 20
 	maxDelay    = 15 * time.Second
+	// The pauses after failed compactions grow to maxRetryPause.
+	maxRetryPause = 4 * time.Minute
 	// One compaction rewrites about pieceBytes, so it needs little free space.
 	pieceBytes = 4 << 20
 	// The first exactWrites of a second are measured, then every second one of as many, and so on.
@@ -113,7 +115,7 @@ func (e *engine) reclaimSpace(ctx context.Context) {
 		} else if ctx.Err() == nil { // each attempt may fill the disk
 			slog.Warn("a compaction has failed, so some disk space is not freed yet", "error", err.Error())
 			pause(ctx, retryPause)
-			retryPause = min(4*retryPause, time.Hour)
+			retryPause = min(4*retryPause, maxRetryPause)
 		}
 		compactedAt = time.Now()
 	}
