@@ -32,7 +32,7 @@ func CopiesFail(all []nodehealth.FailedCopy) Problem {
 		p = p.advise("During a snapshot, the region leader gets more writes than its log keeps. Raise MaxLogBytes of the datanodes, or slow the writes down").
 			inspect("If the bandwidth of copies is limited, raise it", "metactl scheduler limits --copy-mbps 0")
 	case metasrvpb.FailedCopy_CAUSE_NOT_READ:
-		p = p.advise(fmt.Sprintf("Copy the data folder of node %d, and look at its disk and its log. The snapshot is sent again by itself", first.Node)).
+		p = p.advise(fmt.Sprintf("Copy the data folder of node %d, and look at its disk and its log. If a read hangs, restart the node", first.Node)).
 			inspect("If a stopped node has another replica, start it. To see the replicas", "metactl region get "+first.Region.String())
 	default:
 		p = p.advise(fmt.Sprintf("Look at the disk, the log and the build of node %d. The snapshot is sent again by itself", first.Node)).
