@@ -135,10 +135,10 @@ func (c *Client) runWithRetries(ctx context.Context, k *unaryCall) error {
 			// If this attempt only failed because ctx is done, report the previous attempt's error,
 			// which is more informative.
 			if k.lastErr != nil && isContextError(err) {
-				return k.finalError(ctx, k.lastErr, classifyError(k.lastErr))
+				return k.finalError(ctx, k.attempts.cause(k.lastErr), classifyError(k.lastErr))
 			}
 			k.attempts.add(member, err)
-			return k.finalError(ctx, err, v)
+			return k.finalError(ctx, k.attempts.cause(err), v)
 		}
 		k.lastErr = err
 		k.attempts.add(member, err)

@@ -102,6 +102,43 @@ func TestErrorKeepsWhatWasSaidBeforeTheDeadline(t *testing.T) {
 	})
 }
 
+// The reason why the leader refuses a call is the cause, even if the last response before the
+// deadline is a follower's redirect to that leader.
+func TestErrorPrefersTheLeadersRefusalToARedirect(t *testing.T) {
+	for name, follow := range map[string]func(leader string) error{
+		"the deadline ends the next attempt": notLeader,
+		"the deadline is within the delay": func(leader string) error {
+			return refusal(metasrv.ErrNotLeader, &metasrvpb.NotLeader{Leader: &metasrvpb.Member{GrpcAddr: leader}}, retryAfter(time.Hour))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				leader := startMember(t)
+				follower := startMember(t)
+				follower.respond(nil, follow(leader.addr))
+				leader.onUnary(func(ctx context.Context, method string, _ proto.Message) (proto.Message, error) {
+					if method != rangeMethod || leader.count(rangeMethod) == 1 {
+						return nil, refusal(metasrv.ErrNotReady.With("still taking over"))
+					}
+					<-ctx.Done()
+					return nil, ctx.Err()
+				})
+				c := dial(t, nil, leader.addr, follower.addr)
+				c.members.setLeader(leader.addr)
+				ctx, cancel := context.WithTimeout(t.Context(), 400*time.Millisecond)
+				defer cancel()
+				k := &unaryCall{method: rangeMethod, retryPolicy: retryRead, request: &metasrvpb.RangeRequest{}, reply: &metasrvpb.RangeResponse{}, timeoutCount: 1}
+				err := c.runWithRetries(ctx, k)
+				if follower.count(rangeMethod) == 0 {
+					t.Fatal("the follower was not asked")
+				}
+				wantIs(t, err, metasrv.ErrNotReady)
+				wantIs(t, err, context.DeadlineExceeded)
+			})
+		})
+	}
+}
+
 func TestRetryInfoIsRespected(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		m := startMember(t)

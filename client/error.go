@@ -18,7 +18,8 @@ import (
 //   - metasrv.ErrOutcomeUnknown, if a write may have been executed although the call failed
 //   - context.Canceled or context.DeadlineExceeded, if the context ended the call
 //
-// status.FromError returns the status of the last response with its details.
+// status.FromError returns the status of the last response with its details. If that was a redirect
+// to a leader that has refused the call, it returns the leader's refusal.
 type Error struct {
 	// Method is the full name of the RPC: /metasrv.v1.Router/Create.
 	Method string
@@ -107,6 +108,7 @@ type memberAttempts struct {
 	member   string
 	attempts int
 	message  string
+	err      error
 }
 
 func (t *attemptLog) add(member string, err error) {
@@ -119,10 +121,23 @@ func (t *attemptLog) add(member string, err error) {
 		if s := &(*t)[i]; s.member == member {
 			s.attempts++
 			s.message = message
+			s.err = err
 			return
 		}
 	}
-	*t = append(*t, memberAttempts{member: member, attempts: 1, message: message})
+	*t = append(*t, memberAttempts{member: member, attempts: 1, message: message, err: err})
+}
+
+// cause returns the error to report for a call whose time ran out after err. That is err, unless it
+// is a redirect to a leader that has said why it can't serve the call.
+func (t attemptLog) cause(err error) error {
+	leader := classifyError(err).leader
+	for _, s := range t {
+		if s.member == leader && Reason(s.err) != "" {
+			return s.err
+		}
+	}
+	return err
 }
 
 // String lists each member's attempts and last error. It is empty after a single attempt, because

@@ -189,7 +189,7 @@ func (s *watchStream) prepareRetry(err error) error {
 	wait := s.picker.advanceAfterFailure(v)
 	if final || now.Add(wait).After(s.retryDeadline) || !sleepContext(s.ctx, wait) {
 		s.done()
-		return newError(s.method, err, s.attempts)
+		return newError(s.method, s.attempts.cause(err), s.attempts)
 	}
 	return nil
 }
