@@ -66,7 +66,9 @@ type cluster struct {
 	t      *testing.T
 	net    memnet.Net
 	member *server.Server
-	nodes  []*node
+	// nodesMu guards nodes for goroutines other than the test's.
+	nodesMu sync.Mutex
+	nodes   []*node
 	// run runs the next datanode that starts.
 	run func(context.Context, Config) error
 }
@@ -98,7 +100,7 @@ func inMemory(*cluster) func(context.Context, Config) error {
 
 func onDisk(c *cluster) func(context.Context, Config) error {
 	return func(ctx context.Context, cfg Config) error {
-		return RunEngine(ctx, cfg, func(dir string) (*fileEngine, error) { return openFileEngine(dir, c.nodes[cfg.ID-1]) })
+		return RunEngine(ctx, cfg, func(dir string) (*fileEngine, error) { return openFileEngine(dir, c.node(cfg.ID)) })
 	}
 }
 

@@ -58,7 +58,7 @@ func simulateDisksOn(t *testing.T, onEngine bool, regions uint32, test func(t *t
 		return func(ctx context.Context, cfg Config) error {
 			cfg.LogBytes = 0
 			cfg.MaxLogBytes = cmp.Or(d.logLimit.Load(), testLogLimit)
-			return runDatanode(ctx, cfg, d.program(c.nodes[cfg.ID-1], onEngine))
+			return runDatanode(ctx, cfg, d.program(c.node(cfg.ID), onEngine))
 		}
 	}
 	simulateWith(t, k, regions, func(t *testing.T, _ *cluster) { test(t, d) })

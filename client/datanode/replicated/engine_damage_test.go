@@ -29,7 +29,7 @@ type fragileEngine struct{ *fileEngine }
 
 func onFragileDisk(c *cluster) func(context.Context, Config) error {
 	return func(ctx context.Context, cfg Config) error {
-		return RunEngine(ctx, cfg, func(dir string) (fragileEngine, error) { return openFragileEngine(dir, c.nodes[cfg.ID-1]) })
+		return RunEngine(ctx, cfg, func(dir string) (fragileEngine, error) { return openFragileEngine(dir, c.node(cfg.ID)) })
 	}
 }
 
@@ -281,7 +281,7 @@ func TestMoveWaitsUntilTheLogHasMadeRoom(t *testing.T) {
 		return func(ctx context.Context, cfg Config) error {
 			cfg.LogBytes = 0
 			cfg.MaxLogBytes = 4 * testLogLimit
-			n := c.nodes[cfg.ID-1]
+			n := c.node(cfg.ID)
 			p := c.program(n, true)
 			p.openEngine = engineProgram(func(dir string) (fragileEngine, error) { return openFragileEngine(dir, n) }).openEngine
 			return runDatanode(ctx, cfg, p)

@@ -75,7 +75,7 @@ type faultyCounters struct {
 func inMemoryWithFaults(c *cluster) func(context.Context, Config) error {
 	return func(ctx context.Context, cfg Config) error {
 		return Run(ctx, cfg, func(datanode.ReplicaInfo) faultyCounters {
-			return faultyCounters{counters{}, &c.nodes[cfg.ID-1].faults}
+			return faultyCounters{counters{}, &c.node(cfg.ID).faults}
 		})
 	}
 }

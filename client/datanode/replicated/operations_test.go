@@ -21,8 +21,17 @@ func (c *cluster) memberConfig() server.Config {
 func (c *cluster) newNode() *node {
 	id := len(c.nodes) + 1
 	n := &node{id: metasrv.NodeID(id), ip: fmt.Sprint("10.0.0.", id), dir: c.t.TempDir()}
+	c.nodesMu.Lock()
+	defer c.nodesMu.Unlock()
 	c.nodes = append(c.nodes, n)
 	return n
+}
+
+// node returns the datanode with that id. Any goroutine may call it.
+func (c *cluster) node(id metasrv.NodeID) *node {
+	c.nodesMu.Lock()
+	defer c.nodesMu.Unlock()
+	return c.nodes[id-1]
 }
 
 func (c *cluster) drain(n *node) {

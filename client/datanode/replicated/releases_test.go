@@ -152,7 +152,7 @@ func (c *releaseCluster) runNode(ctx context.Context, cfg Config) error {
 		return Run(ctx, cfg, r.newMachine)
 	case sharedKind:
 		store := storetest.Intercept(&c.store, func(ctx context.Context, call storetest.Call) error {
-			if c.nodes[cfg.ID-1].crashed.Load() {
+			if c.node(cfg.ID).crashed.Load() {
 				return net.ErrClosed
 			}
 			return c.gates[cfg.ID-1].Intercept(ctx, call)
@@ -160,7 +160,7 @@ func (c *releaseCluster) runNode(ctx context.Context, cfg Config) error {
 		return RunShared(ctx, cfg, store, r.newMachine)
 	}
 	return RunEngine(ctx, cfg, func(dir string) (releaseEngine, error) {
-		e, err := openFileEngine(dir, c.nodes[cfg.ID-1])
+		e, err := openFileEngine(dir, c.node(cfg.ID))
 		return releaseEngine{e, r}, err
 	})
 }

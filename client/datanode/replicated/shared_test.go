@@ -50,7 +50,7 @@ func (c *sharedCluster) runNode(ctx context.Context, cfg Config) error {
 	})
 	cfg.Dir, cfg.SnapshotBytes = "", 1<<20
 	return RunShared(ctx, cfg, store, func(datanode.ReplicaInfo) faultyCounters {
-		return faultyCounters{counters{}, &c.nodes[cfg.ID-1].faults}
+		return faultyCounters{counters{}, &c.node(cfg.ID).faults}
 	})
 }
 
