@@ -91,20 +91,32 @@ func TestSnapshotsKeepTheLimitsOfTheOperator(t *testing.T) {
 	})
 }
 
+// The last replica in the queue becomes the next one, once its region refuses writes.
 func TestRegionThatRefusesWritesIsCopiedFirst(t *testing.T) {
-	simulateDisks(t, 6, func(t *testing.T, c *diskCluster) {
-		c.must(c.CreateTable(t.Context(), frontend.KeyValueTable("urgent", 1, 3)))
-		c.growStates("t", 512<<10)
-		c.growStates("urgent", 64<<10)
-		c.limitCopies(1, 8<<10)
+	simulateDisks(t, 1, func(t *testing.T, c *diskCluster) {
+		tables := []string{"a", "b", "c", "d"}
+		for _, table := range tables {
+			c.must(c.CreateTable(t.Context(), frontend.KeyValueTable(table, 1, 3)))
+			c.growStates(table, 128<<10)
+		}
+		c.limitCopies(1, 8<<10) // a copy outlasts the heartbeat that brings the change of the table
 		n := c.nodes[2]
-		c.fallBehind(n, "t", "urgent")
+		c.fallBehind(n, tables...)
 		c.start(n)
 		time.Sleep(3 * time.Second)
-		c.requireInSync("urgent", 3)
+		waiting, _ := c.service(n).copies.Copies()
+		if len(waiting) != len(tables)-1 {
+			t.Fatalf("%d copies wait", len(waiting))
+		}
+		urgent := waiting[len(waiting)-1].Replica
+		for _, table := range tables {
+			if c.service(n).node.State(c.firstRegion(table)).ID == urgent {
+				c.requireInSync(table, 3)
+			}
+		}
 		var order []metasrv.ReplicaID
 		sample(func() { order = slices.Compact(append(order, c.incoming(n)...)) }, c.awaitInSync)
-		if i := slices.Index(order, c.service(n).node.State(c.firstRegion("urgent")).ID); i < 0 || i > 1 {
+		if i := slices.Index(order, urgent); i != 1 {
 			t.Errorf("the urgent replica has place %d in %v", i, order)
 		}
 	})
