@@ -41,7 +41,7 @@ func (e *Error) Error() string {
 // Unwrap returns the causes of the error.
 func (e *Error) Unwrap() []error { return e.causes }
 
-// GRPCStatus returns the status of the last response, with its details and with e.Error() as the
+// GRPCStatus returns the status of the failed call, with its details and with e.Error() as the
 // message.
 func (e *Error) GRPCStatus() *status.Status {
 	p := e.status.Proto()
@@ -107,25 +107,18 @@ type attemptLog []memberAttempts
 type memberAttempts struct {
 	member   string
 	attempts int
-	message  string
 	err      error
 }
 
 func (t *attemptLog) add(member string, err error) {
-	st, _ := status.FromError(err)
-	message := shortMessage(err)
-	if message == st.Message() { // append the code, except to shortened connection errors
-		message = fmt.Sprintf("%s (%s)", message, st.Code())
-	}
 	for i := range *t {
 		if s := &(*t)[i]; s.member == member {
 			s.attempts++
-			s.message = message
 			s.err = err
 			return
 		}
 	}
-	*t = append(*t, memberAttempts{member: member, attempts: 1, message: message, err: err})
+	*t = append(*t, memberAttempts{member: member, attempts: 1, err: err})
 }
 
 // cause returns the error to report for a call whose time ran out after err. That is err, unless it
@@ -148,7 +141,12 @@ func (t attemptLog) String() string {
 	}
 	parts := make([]string, len(t))
 	for i, s := range t {
-		parts[i] = fmt.Sprintf("%s (%d×): %s", s.member, s.attempts, s.message)
+		st, _ := status.FromError(s.err)
+		message := shortMessage(s.err)
+		if message == st.Message() { // append the code, except to shortened connection errors
+			message = fmt.Sprintf("%s (%s)", message, st.Code())
+		}
+		parts[i] = fmt.Sprintf("%s (%d×): %s", s.member, s.attempts, message)
 	}
 	return strings.Join(parts, "; ")
 }

@@ -132,7 +132,7 @@ func TestBriefly(t *testing.T) {
 		t.Errorf("no status: %q", got)
 	}
 	refused := status.Error(codes.Unavailable, `connection error: desc = "transport: Error while dialing: dial tcp 10.0.0.1:3002: connect: connection refused"`)
-	tried := attemptLog{{"10.0.0.1:3002", 25, refused.Error(), refused}, {"10.0.0.2:3002", 25, refused.Error(), refused}}
+	tried := attemptLog{{"10.0.0.1:3002", 25, refused}, {"10.0.0.2:3002", 25, refused}}
 	if got := shortMessage(newError(rangeMethod, refused, tried)); got != "connection refused" {
 		t.Errorf("a call with many attempts: %q", got)
 	}
