@@ -139,6 +139,34 @@ func TestErrorPrefersTheLeadersRefusalToARedirect(t *testing.T) {
 	}
 }
 
+func TestWatchErrorPrefersTheLeadersRefusalToARedirect(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		leader := startMember(t)
+		follower := startMember(t)
+		leader.onStream(func(string, grpc.ServerStream) error { return refusal(metasrv.ErrNotReady) })
+		follower.onStream(func(string, grpc.ServerStream) error {
+			return refusal(metasrv.ErrNotLeader, &metasrvpb.NotLeader{Leader: &metasrvpb.Member{GrpcAddr: leader.addr}}, retryAfter(time.Hour))
+		})
+		c := dial(t, nil, leader.addr, follower.addr)
+		c.members.setLeader(leader.addr)
+		watch, err := c.Router().Watch(t.Context(), &metasrvpb.WatchRoutesRequest{})
+		if err == nil {
+			_, err = watch.Recv()
+		}
+		wantIs(t, err, metasrv.ErrNotReady)
+	})
+}
+
+// A write goes on in a new session, so the expiry of the old one doesn't explain a later timeout.
+func TestExpiredSessionDoesNotReplaceARedirect(t *testing.T) {
+	const leader = "10.0.0.1:3002"
+	var attempts attemptLog
+	attempts.add(leader, refusal(metasrv.ErrSessionExpired))
+	if got := Reason(attempts.cause(notLeader(leader))); got != metasrv.ErrNotLeader.Reason {
+		t.Errorf("the cause is %s", got)
+	}
+}
+
 func TestRetryInfoIsRespected(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		m := startMember(t)

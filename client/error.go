@@ -126,7 +126,9 @@ func (t *attemptLog) add(member string, err error) {
 func (t attemptLog) cause(err error) error {
 	leader := classifyError(err).leader
 	for _, s := range t {
-		if s.member == leader && Reason(s.err) != "" {
+		reason := Reason(s.err)
+		// The call has replaced an expired session, so that refusal no longer applies.
+		if s.member == leader && reason != "" && reason != metasrv.ErrSessionExpired.Reason {
 			return s.err
 		}
 	}
