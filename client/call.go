@@ -174,7 +174,7 @@ func (c *Client) sendAttempt(ctx context.Context, addr string, k *unaryCall) (se
 	case err == nil:
 		c.redialIfMisrouted(addr, cc, responseHeader(k.reply))
 		return true, c.observeResponse(addr, k.reply)
-	case attemptCtx.Err() != nil:
+	case hasEnded(attemptCtx):
 		k.timeoutCount++
 	case Reason(err) == metasrv.ErrClusterMismatch.Reason:
 		if outdated := c.checkIncarnation(ctx, addr); outdated != nil {
@@ -261,6 +261,13 @@ func (k *unaryCall) finalError(ctx context.Context, err error, v retryDecision) 
 func isContextError(err error) bool {
 	code := status.Code(err)
 	return code == codes.DeadlineExceeded || code == codes.Canceled
+}
+
+// hasEnded reports whether ctx is done or has reached its deadline. A member gets the deadline too,
+// and may end the call before the timer of ctx has fired.
+func hasEnded(ctx context.Context) bool {
+	deadline, ok := ctx.Deadline()
+	return ctx.Err() != nil || ok && !time.Now().Before(deadline)
 }
 
 // sleepContext sleeps for d and returns true. It returns false if ctx is cancelled first, and

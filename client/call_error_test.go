@@ -276,3 +276,35 @@ func TestWatchErrors(t *testing.T) {
 		})
 	})
 }
+
+// The member's copy of the deadline can end an attempt before the client's own timer has fired.
+func TestAttemptThatTheMemberEndsAtItsDeadlineDoublesTheTimeout(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		var timeouts []time.Duration
+		endAtDeadline := func(ctx context.Context, method string, _, _ any, _ *grpc.ClientConn, _ grpc.UnaryInvoker, _ ...grpc.CallOption) error {
+			if method != rangeMethod {
+				return status.Error(codes.Unimplemented, method)
+			}
+			deadline, _ := ctx.Deadline()
+			timeouts = append(timeouts, time.Until(deadline))
+			if len(timeouts) == 2 {
+				return nil
+			}
+			time.Sleep(time.Until(deadline))
+			return status.Error(codes.DeadlineExceeded, "context deadline exceeded")
+		}
+		c := dial(t, func(cfg *Config) {
+			cfg.DialOptions = append(cfg.DialOptions, grpc.WithChainUnaryInterceptor(endAtDeadline))
+		}, startMember(t).addr)
+		// Two timers of the same instant fire in a random order.
+		for range 50 {
+			timeouts = nil
+			if err := rangeAll(t.Context(), c); err != nil {
+				t.Fatal(err)
+			}
+			if timeouts[1] != 2*timeouts[0] {
+				t.Fatalf("the attempts had the timeouts %v", timeouts)
+			}
+		}
+	})
+}
