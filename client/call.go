@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client/internal/deadline"
 	"github.com/metasrv/metasrv/internal/sleep"
 )
 
@@ -103,8 +104,8 @@ func (k *unaryCall) sessionError(err error) error {
 // time.
 func (c *Client) runWithRetries(ctx context.Context, k *unaryCall) error {
 	w := c.members.newPicker(k.routingPolicy)
-	if deadline, ok := ctx.Deadline(); ok {
-		k.totalTimeout = time.Until(deadline)
+	if end, ok := ctx.Deadline(); ok {
+		k.totalTimeout = time.Until(end)
 	}
 	for {
 		if k.beforeAttempt != nil {
@@ -174,7 +175,7 @@ func (c *Client) sendAttempt(ctx context.Context, addr string, k *unaryCall) (se
 	case err == nil:
 		c.redialIfMisrouted(addr, cc, responseHeader(k.reply))
 		return true, c.observeResponse(addr, k.reply)
-	case hasEnded(attemptCtx):
+	case deadline.Reached(attemptCtx):
 		k.timeoutCount++
 	case Reason(err) == metasrv.ErrClusterMismatch.Reason:
 		if outdated := c.checkIncarnation(ctx, addr); outdated != nil {
@@ -263,17 +264,10 @@ func isContextError(err error) bool {
 	return code == codes.DeadlineExceeded || code == codes.Canceled
 }
 
-// hasEnded reports whether ctx is done or has reached its deadline. A member gets the deadline too,
-// and may end the call before the timer of ctx has fired.
-func hasEnded(ctx context.Context) bool {
-	deadline, ok := ctx.Deadline()
-	return ctx.Err() != nil || ok && !time.Now().Before(deadline)
-}
-
 // sleepContext sleeps for d and returns true. It returns false if ctx is cancelled first, and
 // immediately if the deadline of ctx is less than d away.
 func sleepContext(ctx context.Context, d time.Duration) bool {
-	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= d {
+	if end, ok := ctx.Deadline(); ok && time.Until(end) <= d {
 		return false
 	}
 	return sleep.For(ctx, d)

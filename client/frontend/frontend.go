@@ -21,6 +21,7 @@ import (
 	"github.com/metasrv/metasrv/catalog/schema"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/internal/deadline"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router/partition"
 )
@@ -312,7 +313,7 @@ func retry(ctx context.Context, attempt func(context.Context) (<-chan struct{}, 
 	for pause, timeout := minBackoff, attemptTimeout; ctx.Err() == nil || last == nil; pause = min(2*pause, maxBackoff) {
 		limited, cancel := context.WithTimeout(ctx, timeout)
 		wake, err := attempt(limited)
-		if limited.Err() != nil {
+		if deadline.Reached(limited) {
 			timeout *= 2
 		}
 		if cancel(); !isTransient(err) {
