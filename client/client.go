@@ -104,6 +104,12 @@ func (c *Client) Maintenance() metasrvpb.MaintenanceClient { return metasrvpb.Ne
 // settings.
 func (c *Client) Scheduler() metasrvpb.SchedulerClient { return metasrvpb.NewSchedulerClient(c) }
 
+// TableBackups returns a stub for the TableBackups service. To back up and restore tables, use
+// package tablebackup.
+func (c *Client) TableBackups() metasrvpb.TableBackupsClient {
+	return metasrvpb.NewTableBackupsClient(c)
+}
+
 // Heartbeat returns a stub for the Heartbeat service. Nodes should use HeartbeatTask.
 func (c *Client) Heartbeat() metasrvpb.HeartbeatClient { return metasrvpb.NewHeartbeatClient(c) }
 
