@@ -46,7 +46,7 @@ func (f *folderStore) Save(ctx context.Context, name Name, s snapshot.Snapshot, 
 	if err := os.Rename(part, filepath.Join(f.dir, name.String())); err != nil {
 		return info, err
 	}
-	return info, f.sync()
+	return info, syncFolder(f.dir)
 }
 
 func (f *folderStore) checkFreeSpace(needed int64) error {

@@ -10,9 +10,18 @@ import (
 type unthrottledKey struct{}
 
 // Unthrottled marks the context of a Node.Write that the limit of its table neither refuses nor
-// counts. Use it for the engine's own writes, and for writes that Node.AdmitWrite has admitted.
+// counts. Use it for the engine's own writes, and for writes that Node.AdmitWrite has admitted. The
+// limit doesn't refuse a Node.Read with this context either, such as that of a backup.
 func Unthrottled(ctx context.Context) context.Context {
 	return context.WithValue(ctx, unthrottledKey{}, true)
+}
+
+// limiterUnlessUnthrottled is limiterFor, or nil for a context of Unthrottled.
+func (n *Node[R]) limiterUnlessUnthrottled(ctx context.Context, route *Route) *client.TableLimiter {
+	if ctx.Value(unthrottledKey{}) != nil {
+		return nil
+	}
+	return n.limiterFor(route)
 }
 
 // AdmitWrite charges a write to the limit of its table, or returns a client.ThrottledError. It is

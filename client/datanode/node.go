@@ -254,10 +254,7 @@ func (n *Node[R]) Lookup(route *Route) (r R, err error) {
 // Write returns nil when the write may be acknowledged. After an error, the entries may still take
 // effect, so a retry must be harmless. A client.ThrottledError means that store was not called.
 func (n *Node[R]) Write(ctx context.Context, route *Route, store func(r R, epoch uint64) (bytes int, err error)) error {
-	var limiter *client.TableLimiter
-	if ctx.Value(unthrottledKey{}) == nil {
-		limiter = n.limiterFor(route)
-	}
+	limiter := n.limiterUnlessUnthrottled(ctx, route)
 	region := metasrv.RegionID(route.GetRegionId())
 	if err := admitWrite(limiter, route, 0); err != nil {
 		return err
@@ -275,7 +272,7 @@ func (n *Node[R]) Write(ctx context.Context, route *Route, store func(r R, epoch
 // and may run beside writes. It may use the whole local log, because Read then waits for the
 // followers. Send the result only if Read returns nil. It may return a client.ThrottledError.
 func (n *Node[R]) Read(ctx context.Context, route *Route, read func(r R) (bytes int, err error)) error {
-	if err := admitRead(n.limiterFor(route), route); err != nil {
+	if err := admitRead(n.limiterUnlessUnthrottled(ctx, route), route); err != nil {
 		return err
 	}
 	return n.manager.Read(ctx, route, func() error {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"time"
@@ -156,17 +157,9 @@ func (f *Frontend) createAndCommit(ctx context.Context, plan *metasrvpb.TableRou
 	group, creating := errgroup.WithContext(limited)
 	group.SetLimit(createConcurrency)
 	for _, region := range route.Regions {
-		replicas := append([]client.Endpoint{region.Leader}, region.Followers...)
-		config := &metasrvpb.RegionConfig{
-			RegionId: uint64(region.ID), LeaderEpoch: region.LeaderEpoch, ConfVersion: region.ConfVersion, LeaderReplicaId: uint64(region.Leader.ReplicaID),
-		}
-		for _, r := range replicas {
-			config.Replicas = append(config.Replicas, &metasrvpb.ReplicaConfig{ReplicaId: uint64(r.ReplicaID), Peer: peerOf(r), InSync: true})
-		}
-		for _, r := range replicas {
+		for r, request := range f.CreateReplicaRequests(plan.GetTable(), &region) {
 			created := &metasrvpb.CreatedReplica{RegionId: uint64(region.ID), ReplicaId: uint64(r.ReplicaID), NodeId: uint64(r.NodeID)}
 			commit.Replicas = append(commit.Replicas, created)
-			request := &datanodepb.CreateReplicaRequest{Route: f.RouteTo(&region, r), Config: config, Table: plan.GetTable()}
 			group.Go(func() (err error) {
 				created.Incarnation, err = createReplica(creating, r, request, create)
 				return err
@@ -178,6 +171,25 @@ func (f *Frontend) createAndCommit(ctx context.Context, plan *metasrvpb.TableRou
 	}
 	_, err := f.client.Catalog().CommitTable(ctx, commit)
 	return err
+}
+
+// CreateReplicaRequests returns each replica of a new table's region, with the request that creates
+// it.
+func (f *Frontend) CreateReplicaRequests(table *metasrvpb.Table, region *client.Region) iter.Seq2[client.Endpoint, *datanodepb.CreateReplicaRequest] {
+	replicas := append([]client.Endpoint{region.Leader}, region.Followers...)
+	config := &metasrvpb.RegionConfig{
+		RegionId: uint64(region.ID), LeaderEpoch: region.LeaderEpoch, ConfVersion: region.ConfVersion, LeaderReplicaId: uint64(region.Leader.ReplicaID),
+	}
+	for _, r := range replicas {
+		config.Replicas = append(config.Replicas, &metasrvpb.ReplicaConfig{ReplicaId: uint64(r.ReplicaID), Peer: peerOf(r), InSync: true})
+	}
+	return func(yield func(client.Endpoint, *datanodepb.CreateReplicaRequest) bool) {
+		for _, r := range replicas {
+			if !yield(r, &datanodepb.CreateReplicaRequest{Route: f.RouteTo(region, r), Config: config, Table: table}) {
+				return
+			}
+		}
+	}
 }
 
 // createReplica creates one replica with retries, and returns the incarnation of its datanode.

@@ -17,9 +17,12 @@ import (
 	"github.com/metasrv/metasrv/certs/rpc"
 )
 
+// admin is the role of an operator.
+const admin = "admin"
+
 // allowedRoles lists the certificate roles that may call a datanode. Other metasrv roles must not
 // have access to user data.
-var allowedRoles = []string{Frontend, Datanode, "admin"}
+var allowedRoles = []string{Frontend, Datanode, admin}
 
 // Server configures the gRPC server of a datanode. It serves frontends, datanodes and admins.
 type Server struct {
@@ -29,6 +32,8 @@ type Server struct {
 	AllowPlaintext bool
 	// PeerServices has the full names of the gRPC services that only datanodes may call.
 	PeerServices []string
+	// AdminServices has the full names of the gRPC services that only admins may call.
+	AdminServices []string
 	// Logger gets refused connections. The default is slog.Default().
 	Logger *slog.Logger
 }
@@ -68,6 +73,9 @@ func (s Server) authorize(ctx context.Context, method string) error {
 	service, _, _ := strings.Cut(strings.TrimPrefix(method, "/"), "/")
 	if role != Datanode && slices.Contains(s.PeerServices, service) {
 		return status.Errorf(codes.PermissionDenied, "only datanodes may call %s: %v", service, certs.CheckRole(cert, Datanode))
+	}
+	if role != admin && slices.Contains(s.AdminServices, service) {
+		return status.Errorf(codes.PermissionDenied, "only admins may call %s: %v", service, certs.CheckRole(cert, admin))
 	}
 	if slices.Contains(allowedRoles, role) {
 		return nil

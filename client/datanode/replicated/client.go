@@ -18,6 +18,7 @@ import (
 	"github.com/metasrv/metasrv/client/datanode/internal/writeids"
 	"github.com/metasrv/metasrv/client/datanode/shared"
 	"github.com/metasrv/metasrv/client/frontend"
+	"github.com/metasrv/metasrv/client/tablebackup"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -30,6 +31,7 @@ type Client struct {
 	nodes    *conns.Pool
 	writes   *callstream.Client
 	clocks   *nodeClocks
+	backups  *tablebackup.Client
 
 	readThrottle, writeThrottle *throttle
 }
@@ -51,7 +53,7 @@ func newClient(cfg client.Config, options []grpc.DialOption, streamWrites bool) 
 	return &Client{
 		metasrv: c, frontend: frontend.NewWithConfig(c, frontend.Config{Pinger: nodes}), nodes: nodes, clocks: &nodeClocks{},
 		writes:       callstream.NewClient(datanodepb.Datanode_Write_FullMethodName, streamMethod, sendTimeout),
-		readThrottle: &throttle{}, writeThrottle: &throttle{},
+		readThrottle: &throttle{}, writeThrottle: &throttle{}, backups: tablebackup.New(c, options...),
 	}, nil
 }
 
@@ -59,7 +61,7 @@ func newClient(cfg client.Config, options []grpc.DialOption, streamWrites bool) 
 func (c *Client) Close() error {
 	c.frontend.Close()
 	c.writes.Close()
-	return errors.Join(c.nodes.Close(), c.metasrv.Close())
+	return errors.Join(c.backups.Close(), c.nodes.Close(), c.metasrv.Close())
 }
 
 // Metasrv returns the client of metasrv, for example to list or drop tables.

@@ -164,6 +164,11 @@ func (r *replica) prepareFetch(request *datanodepb.FetchRequest) error {
 	if err := cmp.Or(r.checkNotBlocked(), r.checkReadableBy(datanode.DataVersionsOf(request.GetDataVersions()))); err != nil {
 		return err
 	}
+	return r.updateSnapshot()
+}
+
+// updateSnapshot makes sure that backend.writeSnapshot has all entries that are applied by now.
+func (r *replica) updateSnapshot() error {
 	if r.s.storage.engine == nil && r.checkpointSeq.Load() < r.applied().Seq { // a StateMachine sends its file
 		return r.backend.checkpoint()
 	}

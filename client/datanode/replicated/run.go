@@ -113,6 +113,7 @@ func (c *Config) listen(ctx context.Context) (err error) {
 func (s *service) register(server *grpc.Server) {
 	datanodepb.RegisterDatanodeServer(server, s)
 	datanodepb.RegisterReplicationServer(server, s)
+	datanodepb.RegisterBackupServer(server, newBackupService(&s.process, s))
 }
 
 func (s *service) open(cfg Config) (err error) {

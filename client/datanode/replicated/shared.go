@@ -63,7 +63,10 @@ func runShared(ctx context.Context, cfg Config, store shared.Store, newMachine f
 	defer fail(nil)
 	cfg.ID = node.Self().Node
 	s.process, s.node, s.peers = newProcess(cfg, fail), node, newPool(node.Client(), node.Self().Cluster, cfg.DialOptions)
-	register := func(server *grpc.Server) { datanodepb.RegisterDatanodeServer(server, s) }
+	register := func(server *grpc.Server) {
+		datanodepb.RegisterDatanodeServer(server, s)
+		datanodepb.RegisterBackupServer(server, newBackupService(&s.process, sharedBackups{node, engine}))
+	}
 	saving, release := watchStop(ctx, cfg, node.Regions)
 	defer release()
 	engine.saving = saving

@@ -310,12 +310,8 @@ func (r *sharedRegion) checkpoint(ctx context.Context) error {
 	defer r.engine.snapshotMemory.Release(weight)
 	var snapshot *objectlog.Snapshot
 	var header *datanodepb.SnapshotHeader
-	err := r.withTurn(ctx, func() (err error) {
-		// The state must be the same for every owner, because a late checkpoint still counts.
-		if err := r.recordOutcomes(r.storing); err != nil {
-			return err
-		}
-		header = r.machine.describe(r.progress.freeze().header())
+	err := r.withFinalState(ctx, func(current *datanodepb.SnapshotHeader) (err error) {
+		header = current
 		snapshot, err = r.log.Snapshot(func(w io.Writer) error { return encodeSnapshot(w, header, r.machine.writeTo) })
 		return err
 	})
@@ -327,6 +323,17 @@ func (r *sharedRegion) checkpoint(ctx context.Context) error {
 	}
 	r.noteCheckpoint(header)
 	return nil
+}
+
+// withFinalState calls save with the turn, and with the header for a snapshot. The state is the
+// same for every owner, because a late checkpoint still counts.
+func (r *sharedRegion) withFinalState(ctx context.Context, save func(*datanodepb.SnapshotHeader) error) error {
+	return r.withTurn(ctx, func() error {
+		if err := r.recordOutcomes(r.storing); err != nil {
+			return err
+		}
+		return save(r.machine.describe(r.progress.freeze().header()))
+	})
 }
 
 func (r *sharedRegion) noteCheckpoint(header *datanodepb.SnapshotHeader) {

@@ -60,7 +60,8 @@ func (c *Config) secureDatanode() error {
 	}
 	server := nodetls.Server{
 		Store: store, AllowPlaintext: c.TLS.AllowPlaintext, Logger: c.Logger,
-		PeerServices: []string{datanodepb.Replication_ServiceDesc.ServiceName},
+		PeerServices:  []string{datanodepb.Replication_ServiceDesc.ServiceName},
+		AdminServices: []string{datanodepb.Backup_ServiceDesc.ServiceName},
 	}
 	c.ServerOptions = slices.Concat(c.ServerOptions, server.Options())
 	return nil

@@ -84,6 +84,13 @@ func (n *Node[R]) createShards(ctx context.Context) error {
 
 // CreateReplica creates a region of a new table, and makes this node its owner. It can be repeated.
 func (n *Node[R]) CreateReplica(ctx context.Context, request *datanodepb.CreateReplicaRequest) (*datanodepb.CreateReplicaResponse, error) {
+	creator, _ := n.engine.(Creator)
+	return n.CreateReplicaWith(ctx, request, creator)
+}
+
+// CreateReplicaWith is like CreateReplica, but creator stores the region in place of the engine.
+// The Import of a backup uses it to store a region with rows.
+func (n *Node[R]) CreateReplicaWith(ctx context.Context, request *datanodepb.CreateReplicaRequest, creator Creator) (*datanodepb.CreateReplicaResponse, error) {
 	// Read first, so that the replica isn't attributed to a later registration.
 	incarnation := n.heartbeats.Incarnation()
 	if err := n.checkAddressee(request.GetRoute()); err != nil {
@@ -101,7 +108,7 @@ func (n *Node[R]) CreateReplica(ctx context.Context, request *datanodepb.CreateR
 	if o := n.lookup(info.Region); o != nil && uint64(o.replica) == config.GetLeaderReplicaId() && o.info.Epoch > info.Epoch {
 		return response, nil // the commit has raised the epoch
 	}
-	if err := n.create(ctx, info); err != nil {
+	if err := n.create(ctx, info, creator); err != nil {
 		return nil, fmt.Errorf("create region %s: %w", info.Region, err)
 	}
 	if err := n.own(table, config); err != nil {
@@ -110,13 +117,12 @@ func (n *Node[R]) CreateReplica(ctx context.Context, request *datanodepb.CreateR
 	return response, nil
 }
 
-func (n *Node[R]) create(ctx context.Context, info RegionInfo) error {
+func (n *Node[R]) create(ctx context.Context, info RegionInfo, creator Creator) error {
 	table := info.Region.Table()
 	if err := n.catalog.define(ctx, info.Table); err != nil {
 		return err
 	}
-	creator, ok := n.engine.(Creator)
-	if !ok {
+	if creator == nil {
 		return nil
 	}
 	if err := n.catalog.checkNotPurged(ctx, table); err != nil {

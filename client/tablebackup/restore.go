@@ -1,0 +1,280 @@
+package tablebackup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/internal/plural"
+	"github.com/metasrv/metasrv/internal/sleep"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+const (
+	// metasrv aborts a restore that was not renewed for creationTimeout.
+	creationTimeout = time.Minute
+	renewalInterval = 10 * time.Second
+	// maxPlacements is how often a restore begins, if datanodes fail.
+	maxPlacements = 3
+	// startupTime is how long a new cluster may take to raise its version and hear from its datanodes.
+	startupTime = 5 * time.Second
+)
+
+// RestoreOptions describes the table that a restore makes. Its zero value is valid.
+type RestoreOptions struct {
+	Options
+	// As is the name of the new table. The default is the name in the backup. Its catalog and schema
+	// are created if needed.
+	As metasrv.TableName
+	// Replicas is the number of replicas of each region. The default is that of the backup, or fewer
+	// with a warning if the cluster has too few datanodes.
+	Replicas uint32
+	// Storage is where the datanodes keep the table. The default is that of the backup. Only the
+	// backup of a StateMachine can change it.
+	Storage metasrvpb.StorageKind
+	// SharedStoreID is as in metasrvpb.CreateRequest.
+	SharedStoreID uint64
+}
+
+// Restore makes a new table from a backup that Find or List has returned. The table appears as a
+// whole or not at all. If its name is taken, the error is metasrv.ErrTableExists. If a file is
+// damaged or missing, the error is ErrDamaged, and names the file.
+func (c *Client) Restore(ctx context.Context, store Store, b Backup, options RestoreOptions) (*metasrvpb.Table, error) {
+	if b.Manifest == nil {
+		return nil, cmp.Or(b.Err, ErrNoBackup)
+	}
+	job := &restoreJob{Client: c, files: files{store}, meter: newMeter(options.Options), backup: b, options: options}
+	if err := job.checkPartsExist(ctx); err != nil {
+		return nil, err
+	}
+	request := job.tableRequest()
+	for placements := 1; ; placements++ {
+		placed, err := job.place(ctx, request)
+		if err != nil {
+			return nil, errors.Join(job.lastFailure, err)
+		}
+		table, err := job.fillAndCommit(ctx, placed)
+		if err == nil {
+			job.warnAboutReplicas(request)
+			return table, nil
+		}
+		failed, isNode := errors.AsType[*nodeError](err)
+		isLost := isNode && isTransient(err)
+		if placements == maxPlacements || ctx.Err() != nil || !isLost && !errors.Is(err, metasrv.ErrReplicaNotCreated) {
+			return nil, err
+		}
+		if isLost {
+			request.UnreachableNodeIds = append(request.UnreachableNodeIds, uint64(failed.node.NodeID))
+		}
+		job.lastFailure = err
+		options.warn("the restore begins again: %v", err)
+	}
+}
+
+// restoreJob is a running restore.
+type restoreJob struct {
+	*Client
+	files   files
+	meter   *meter
+	backup  Backup
+	options RestoreOptions
+	// lastFailure is why the last placement was given up, or nil.
+	lastFailure error
+}
+
+// checkPartsExist names all missing files before the restore copies anything.
+func (j *restoreJob) checkPartsExist(ctx context.Context) (missing error) {
+	folder := j.backup.partsFolder()
+	names, err := j.files.list(ctx, folder)
+	if err != nil {
+		return err
+	}
+	slices.Sort(names)
+	for _, region := range j.backup.Manifest.GetRegions() {
+		for _, part := range region.GetParts() {
+			if _, exists := slices.BinarySearch(names, part.GetName()); !exists {
+				missing = errors.Join(missing, j.files.damaged(folder+part.GetName(), "the file is missing"))
+			}
+		}
+	}
+	return missing
+}
+
+// tableRequest describes the new table.
+func (j *restoreJob) tableRequest() *metasrvpb.CreateRequest {
+	manifest := j.backup.Manifest
+	table := manifest.GetTable()
+	request := &metasrvpb.CreateRequest{
+		TableName: nameToProto(cmp.Or(j.options.As, j.backup.Table)), TableInfo: table.GetTableSchema(), Schema: table.GetSchema(),
+		Replicas: cmp.Or(j.options.Replicas, manifest.GetReplicas()), UncleanFailover: manifest.GetUncleanFailover(),
+		Storage: j.options.Storage, SharedStoreId: j.options.SharedStoreID, CreationTimeoutMs: uint64(creationTimeout.Milliseconds()),
+	}
+	if table.GetPartitionRule().GetRule() != nil {
+		request.PartitionRule = table.GetPartitionRule()
+	}
+	for _, region := range manifest.GetRegions() {
+		if region.GetPartition() != nil {
+			request.Partitions = append(request.Partitions, region.GetPartition())
+		}
+	}
+	wasShared := table.GetSharedStoreId() != 0
+	if request.GetStorage() == metasrvpb.StorageKind_STORAGE_KIND_UNSPECIFIED && wasShared {
+		request.Storage = metasrvpb.StorageKind_STORAGE_KIND_SHARED
+	}
+	if request.GetStorage() == metasrvpb.StorageKind_STORAGE_KIND_SHARED {
+		request.Replicas = max(1, j.options.Replicas)
+		request.UncleanFailover = false
+	} else if wasShared {
+		request.Replicas = j.options.Replicas // one replica on a disk would not be the same protection
+	}
+	return request
+}
+
+// place has metasrv reserve the table. It lowers request.Replicas if it may and must.
+func (j *restoreJob) place(ctx context.Context, request *metasrvpb.CreateRequest) (*metasrvpb.RouteResponse, error) {
+	source := fmt.Sprintf("backup %s of table %s in %s", j.backup.ID, j.backup.Table, j.files.store)
+	hasSchema := false
+	for began := time.Now(); ; {
+		if request.GetStorage() != metasrvpb.StorageKind_STORAGE_KIND_SHARED {
+			request.MinInSyncReplicas = minInSyncFor(j.backup.Manifest.GetMinInSyncReplicas(), request.GetReplicas())
+		}
+		placed, err := j.metasrv.TableBackups().BeginRestore(ctx, &metasrvpb.BeginTableRestoreRequest{Table: proto.CloneOf(request), Source: source})
+		switch {
+		case !hasSchema && (errors.Is(err, metasrv.ErrCatalogNotFound) || errors.Is(err, metasrv.ErrSchemaNotFound)):
+			hasSchema = true
+			if err := j.createSchema(ctx, request.GetTableName()); err != nil {
+				return nil, err
+			}
+		case mayBeStarting(err) && time.Since(began) < startupTime:
+			if !sleep.For(ctx, maxPause/4) {
+				return nil, err
+			}
+		case errors.Is(err, metasrv.ErrTooFewDatanodes) && j.options.Replicas == 0 && request.GetReplicas() > 1:
+			request.Replicas--
+		default:
+			return placed, explainOldMetasrv(err)
+		}
+	}
+}
+
+func minInSyncFor(original, replicas uint32) uint32 {
+	if replicas == 0 {
+		return original
+	}
+	return min(original, replicas)
+}
+
+func mayBeStarting(err error) bool {
+	starting := []error{metasrv.ErrNoLiveDatanode, metasrv.ErrTooFewDatanodes, metasrv.ErrClusterVersion, metasrv.ErrNodeLacksAbility}
+	return slices.ContainsFunc(starting, func(target error) bool { return errors.Is(err, target) })
+}
+
+func (j *restoreJob) createSchema(ctx context.Context, name *metasrvpb.TableName) error {
+	catalog := j.metasrv.Catalog()
+	if _, err := catalog.CreateCatalog(ctx, &metasrvpb.CreateCatalogRequest{CatalogName: name.GetCatalogName(), IfNotExists: true}); err != nil {
+		return err
+	}
+	_, err := catalog.CreateSchema(ctx, &metasrvpb.CreateSchemaRequest{CatalogName: name.GetCatalogName(), SchemaName: name.GetSchemaName(), IfNotExists: true})
+	return err
+}
+
+func (j *restoreJob) warnAboutReplicas(request *metasrvpb.CreateRequest) {
+	original := j.backup.Manifest.GetReplicas()
+	isShared := request.GetStorage() == metasrvpb.StorageKind_STORAGE_KIND_SHARED
+	if j.options.Replicas == 0 && !isShared && request.GetReplicas() != 0 && request.GetReplicas() < original {
+		j.options.warn("table %s has %s instead of %d, because there are too few datanodes. To add more later, use: metactl table set-replicas",
+			nameFromProto(request.GetTableName()), plural.Count(request.GetReplicas(), "replica"), original)
+	}
+}
+
+// fillAndCommit imports all replicas of a placed table and commits it, or else aborts it.
+func (j *restoreJob) fillAndCommit(ctx context.Context, placed *metasrvpb.RouteResponse) (*metasrvpb.Table, error) {
+	if len(placed.GetTableRoutes()) != 1 {
+		return nil, metasrv.ErrInternal.With("the placement has %d routes", len(placed.GetTableRoutes()))
+	}
+	plan := placed.GetTableRoutes()[0]
+	running, stop := context.WithCancelCause(ctx)
+	renewed := make(chan struct{})
+	go func() {
+		defer close(renewed)
+		stop(j.renew(running, plan))
+	}()
+	table, err := j.importAndCommit(running, plan, placed.GetPeers())
+	stop(nil)
+	<-renewed
+	if err != nil {
+		return j.abort(ctx, plan, err)
+	}
+	return table, nil
+}
+
+// renew keeps metasrv from aborting the creation. It returns an error if that has ended.
+func (j *restoreJob) renew(ctx context.Context, plan *metasrvpb.TableRoute) error {
+	request := &metasrvpb.RenewTableRestoreRequest{TableId: plan.GetTable().GetId(), CreationToken: plan.GetCreationToken()}
+	for sleep.For(ctx, renewalInterval) {
+		_, err := j.metasrv.TableBackups().RenewRestore(ctx, request)
+		if errors.Is(err, metasrv.ErrCreationEnded) || errors.Is(err, metasrv.ErrTableNotFound) {
+			return err
+		}
+	}
+	return nil
+}
+
+func (j *restoreJob) importAndCommit(ctx context.Context, plan *metasrvpb.TableRoute, peers []*metasrvpb.Peer) (*metasrvpb.Table, error) {
+	route, err := client.NewTableRoute(plan, peers)
+	if err != nil {
+		return nil, err
+	}
+	if regions := j.backup.Manifest.GetRegions(); len(route.Regions) != len(regions) {
+		return nil, metasrv.ErrInternal.With("the new table has %d regions, but the backup has %d", len(route.Regions), len(regions))
+	}
+	// After the restart of a datanode, its replicas must be confirmed by the new process.
+	for range maxPlacements {
+		var table *metasrvpb.Table
+		table, err = j.importAndCommitOnce(ctx, plan, j.importsOf(route, plan.GetTable()))
+		if !errors.Is(err, metasrv.ErrReplicaNotCreated) {
+			return table, err
+		}
+	}
+	return nil, err
+}
+
+func (j *restoreJob) importAndCommitOnce(ctx context.Context, plan *metasrvpb.TableRoute, imports []*replicaImport) (table *metasrvpb.Table, err error) {
+	if err := runRounds(ctx, j.options.Options, func(context.Context) ([]task, error) { return j.plan(imports), nil }); err != nil {
+		return nil, err
+	}
+	commit := &metasrvpb.CommitTableRequest{TableId: plan.GetTable().GetId(), CreationToken: plan.GetCreationToken()}
+	for _, i := range imports {
+		commit.Replicas = append(commit.Replicas, i.created)
+	}
+	err = runRounds(ctx, j.options.Options, func(ctx context.Context) ([]task, error) { // it outlasts a short outage
+		resp, err := j.metasrv.Catalog().CommitTable(ctx, commit)
+		table = resp.GetTable()
+		return nil, err
+	})
+	return table, err
+}
+
+// abort ends a creation, and returns cause. If the commit has succeeded after all, it returns the
+// table.
+func (j *restoreJob) abort(ctx context.Context, plan *metasrvpb.TableRoute, cause error) (*metasrvpb.Table, error) {
+	ctx, cancel := forCleanup(ctx)
+	defer cancel()
+	id := plan.GetTable().GetId()
+	_, err := j.metasrv.Catalog().AbortTable(ctx, &metasrvpb.AbortTableRequest{TableId: id, CreationToken: plan.GetCreationToken(), Reason: shorten(cause)})
+	if !errors.Is(err, metasrv.ErrCreationEnded) {
+		return nil, cause // without renewals, metasrv aborts it anyway
+	}
+	resp, err := j.metasrv.Catalog().GetTable(ctx, &metasrvpb.GetTableRequest{TableId: id})
+	if err == nil && resp.GetTable().GetState() == metasrvpb.TableState_TABLE_STATE_PUBLIC {
+		return resp.GetTable(), nil
+	}
+	return nil, cause
+}
