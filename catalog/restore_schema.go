@@ -17,17 +17,26 @@ const maxReportedNumber = 1 << 53
 // CheckReportedSchema returns ErrInvalidArgument if table can't take the name and the schema from a
 // definition that a datanode has reported.
 func CheckReportedSchema(table *storagepb.TableRecord, definition *metasrvpb.Table) error {
-	s, ids := definition.GetSchema(), map[uint64]bool{0: true}
+	s := definition.GetSchema()
+	if err := checkColumnIDs(s); err != nil {
+		return err
+	}
+	if definition.GetId() != table.Id || s.GetMinVersion() > s.GetVersion() || max(s.GetVersion(), s.GetMinRouteVersion(), s.GetLastColumnId()) > maxReportedNumber {
+		return metasrv.InvalidArgument("schema", "is of another table, or has implausible versions")
+	}
+	return cmp.Or(NameOf(definition.TableName).Validate(), ValidateAlteredSchema("schema", s), checkPartitionColumns(table, s))
+}
+
+// checkColumnIDs returns ErrInvalidArgument unless each column of s has an id of its own.
+func checkColumnIDs(s *metasrvpb.TableSchema) error {
+	ids := map[uint64]bool{0: true}
 	for _, c := range s.GetColumns() {
 		if ids[c.GetId()] || c.GetId() > s.LastColumnId {
 			return metasrv.InvalidArgument("schema.columns", "column %q has the invalid id %d", c.GetName(), c.GetId())
 		}
 		ids[c.Id] = true
 	}
-	if definition.GetId() != table.Id || s.GetMinVersion() > s.GetVersion() || max(s.GetVersion(), s.GetMinRouteVersion(), s.GetLastColumnId()) > maxReportedNumber {
-		return metasrv.InvalidArgument("schema", "is of another table, or has implausible versions")
-	}
-	return cmp.Or(NameOf(definition.TableName).Validate(), ValidateAlteredSchema("schema", s), checkPartitionColumns(table, s))
+	return nil
 }
 
 // AdoptSchema gives a restored table the name and the schema of a checked definition. If the name

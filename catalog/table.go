@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/backuplog"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -15,6 +16,13 @@ import (
 // Reserve adds a CREATING table with a new id and reserves its name. It returns ErrCatalogNotFound
 // or ErrSchemaNotFound if a parent is missing, and ErrTableExists if the name is in use.
 func Reserve(tx state.Tx, cmd *storagepb.CreateTable) (*storagepb.TableRecord, error) {
+	return reserveTable(tx, cmd, InitialSchema)
+}
+
+// reserveTable is Reserve with the function that turns the requested schema into the stored one.
+func reserveTable(
+	tx state.Tx, cmd *storagepb.CreateTable, initialSchema func(*metasrvpb.TableSchema) (*metasrvpb.TableSchema, error),
+) (*storagepb.TableRecord, error) {
 	name := NameOf(cmd.Name)
 	if _, ok := tx.Get(schemaKey(name.Catalog, name.Schema)); !ok {
 		_, err := GetSchema(tx, name.Catalog, name.Schema) // reports whether the catalog or the schema is missing
@@ -23,7 +31,7 @@ func Reserve(tx state.Tx, cmd *storagepb.CreateTable) (*storagepb.TableRecord, e
 	if err := checkNameFree(tx, name); err != nil {
 		return nil, err
 	}
-	schema, err := InitialSchema(cmd.Schema)
+	schema, err := initialSchema(cmd.Schema)
 	if err != nil {
 		return nil, err
 	}
@@ -36,7 +44,7 @@ func Reserve(tx state.Tx, cmd *storagepb.CreateTable) (*storagepb.TableRecord, e
 		Name:               cmd.Name,
 		State:              metasrvpb.TableState_TABLE_STATE_CREATING,
 		Schema:             schema,
-		SchemaVersion:      1,
+		SchemaVersion:      max(1, schema.GetVersion()),
 		PartitionRule:      cmd.PartitionRule,
 		TableInfo:          cmd.TableInfo,
 		CreatedAtMs:        cmd.WallTimeMs,
@@ -71,7 +79,7 @@ func Publish(tx state.Tx, table *storagepb.TableRecord, schema *metasrvpb.TableS
 	table.State = metasrvpb.TableState_TABLE_STATE_PUBLIC
 	raiseSharedVersion(table)
 	putTable(tx, table)
-	return nil
+	return backuplog.CommitRestore(tx, metasrv.TableID(table.Id))
 }
 
 // raiseSharedVersion is called when the name or the state of a table changes. A shared store keeps
@@ -94,10 +102,11 @@ func Retire(tx state.Tx, table *storagepb.TableRecord, to metasrvpb.TableState, 
 	putTable(tx, table)
 }
 
-// Remove deletes the record of an ABORTING or DROPPING table.
+// Remove deletes the records of an ABORTING or DROPPING table.
 func Remove(tx state.Tx, id metasrv.TableID) {
 	tx.Delete(tableKey(id))
 	tx.Delete(pendingTableKey(id))
+	backuplog.RemoveTable(tx, id)
 }
 
 // putTable stores a table and updates the indexes of pending and retained tables.

@@ -91,6 +91,7 @@ func goldenScript() []goldenEntry {
 	goldenLimits(g)
 	goldenSharedStorage(g)
 	goldenDataVersions(g)
+	goldenTableBackups(g)
 	return g.entries
 }
 

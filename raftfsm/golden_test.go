@@ -26,6 +26,7 @@ import (
 	"github.com/metasrv/metasrv/config"
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/internal/devtools/released"
+	"github.com/metasrv/metasrv/internal/backuplog"
 	"github.com/metasrv/metasrv/internal/events"
 	"github.com/metasrv/metasrv/internal/quota"
 	"github.com/metasrv/metasrv/internal/stops"
@@ -67,7 +68,7 @@ func goldenAppliers() []state.Applier {
 			BeginDecision: decision.MarkRunning, EndDecision: decision.RecordOutcome,
 		}),
 		config.NewApplier(), decision.NewApplier(), auth.NewApplier(), audit.NewApplier(), timers.NewApplier(), stops.NewApplier(),
-		events.NewApplier(),
+		events.NewApplier(), backuplog.NewApplier(backuplog.Catalog{TableValue: catalog.TableValue, FindTable: catalog.FindTable}),
 	})
 }
 

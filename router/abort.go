@@ -3,11 +3,13 @@ package router
 import (
 	"fmt"
 	"slices"
+	"sync"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/internal/backuplog"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -33,6 +35,10 @@ func (a Abort) Command() *storagepb.AbortTable {
 type CreationMonitor struct {
 	cache      map[metasrv.TableID]pendingCreation
 	unfinished PendingCreationStats
+
+	mu sync.Mutex
+	// renewed has the restores that were renewed since the last call of PlanAborts.
+	renewed map[metasrv.TableID]bool
 }
 
 // pendingCreation caches the data needed to decide whether to abort one table creation.
@@ -40,7 +46,9 @@ type pendingCreation struct {
 	// ended is true if the table has left the state CREATING. It never returns to that state.
 	ended    bool
 	deadline state.LeaderTime
-	planned  []plannedNode
+	// restoreTimeout is the time that each renewal gives a restore. It is 0 for other creations.
+	restoreTimeout state.LeaderTime
+	planned        []plannedNode
 	// bytes is the approximate size of the table and its route in the state.
 	bytes int
 }
@@ -77,6 +85,7 @@ func (c *CreationMonitor) PlanAborts(v state.View, now state.LeaderTime, gone No
 	var unfinished PendingCreationStats
 	gone = memoize(gone)
 	pending := make(map[metasrv.TableID]pendingCreation, len(c.cache))
+	renewed := c.takeRenewed()
 	for id, err := range catalog.PendingIDs(v) {
 		if err != nil {
 			return nil, err
@@ -86,6 +95,10 @@ func (c *CreationMonitor) PlanAborts(v state.View, now state.LeaderTime, gone No
 			if one, err = readPendingCreation(v, id); err != nil {
 				return nil, err
 			}
+		}
+		// Renewals are not stored, so a new metasrv leader assumes one.
+		if one.restoreTimeout != 0 && (!known || renewed[id]) {
+			one.deadline = now + one.restoreTimeout
 		}
 		if reason := one.abortReason(now, gone); reason != "" && !IsTableUnreconciled(v, id) {
 			table, err := catalog.GetTable(v, id)
@@ -106,6 +119,40 @@ func (c *CreationMonitor) PlanAborts(v state.View, now state.LeaderTime, gone No
 	return aborts, nil
 }
 
+// RenewRestore restarts the timeout of a table that is being restored from a backup. It returns
+// ErrCreationEnded if the creation with this token is over. It may run beside PlanAborts.
+func (c *CreationMonitor) RenewRestore(v state.View, id metasrv.TableID, token uint64) error {
+	table, err := tableByToken(v, id, token)
+	if err != nil {
+		return err
+	}
+	if table.State != metasrvpb.TableState_TABLE_STATE_CREATING {
+		return creationEndedError(table)
+	}
+	restore, err := backuplog.Restore(v, id)
+	if err != nil {
+		return err
+	}
+	if restore == nil {
+		return metasrv.InvalidArgument("table_id", "table %q (id %d) is being created, not restored", catalog.Name(table), id)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.renewed == nil {
+		c.renewed = map[metasrv.TableID]bool{}
+	}
+	c.renewed[id] = true
+	return nil
+}
+
+func (c *CreationMonitor) takeRenewed() map[metasrv.TableID]bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	renewed := c.renewed
+	c.renewed = nil
+	return renewed
+}
+
 func readPendingCreation(v state.View, id metasrv.TableID) (pendingCreation, error) {
 	table, err := catalog.GetTable(v, id)
 	if err != nil {
@@ -119,6 +166,11 @@ func readPendingCreation(v state.View, id metasrv.TableID) (pendingCreation, err
 		return pendingCreation{}, err
 	}
 	c := pendingCreation{deadline: state.LeaderTime(table.CreationDeadlineMs), bytes: proto.Size(table) + proto.Size(record.Route)}
+	restore, err := backuplog.Restore(v, id)
+	if err != nil {
+		return pendingCreation{}, err
+	}
+	c.restoreTimeout = state.LeaderTime(restore.GetTimeoutMs())
 	for region, replica := range allReplicas(record.Route) {
 		on := nodeIncarnation{metasrv.NodeID(replica.NodeId), metasrv.Incarnation(replica.PlannedIncarnation)}
 		if !slices.ContainsFunc(c.planned, func(p plannedNode) bool { return p.nodeIncarnation == on }) {
@@ -134,6 +186,8 @@ func (c *pendingCreation) abortReason(now state.LeaderTime, gone NodeGoneFunc) s
 	switch {
 	case c.ended:
 		return ""
+	case now >= c.deadline && c.restoreTimeout != 0:
+		return "the program that restored it from a backup has stopped"
 	case now >= c.deadline:
 		return "it was not committed before its deadline"
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/config"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/backuplog"
 	"github.com/metasrv/metasrv/internal/watermark"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -97,6 +98,7 @@ func NewApplierWithHook(registered NodeLookupFunc, onRename RenameHook) state.Ap
 		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_CHANGE_TABLE, a.changeTable).Since(catalog.ChangeTableMinVersion), minVersionForChange),
 		state.On(storagepb.CommandKind_COMMAND_KIND_APPLY_MIN_IN_SYNC_DEFAULT, a.applyMinInSyncDefault).Since(config.MinInSyncMinVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_RENAME_AND_FENCE, a.renameTable).Since(catalog.TableIdentityMinVersion),
+		state.On(storagepb.CommandKind_COMMAND_KIND_BEGIN_TABLE_RESTORE, a.beginTableRestore).Since(backuplog.MinVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_ABORT_TABLE, a.abortTable),
 		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, a.dropTable), minVersionForDrop),
 		state.On(storagepb.CommandKind_COMMAND_KIND_UNDROP_TABLE, a.undropTable).Since(config.DropRetentionMinVersion),

@@ -8,25 +8,54 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/internal/backuplog"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/proto/metasrv/storage/wire"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
+// firstEpoch is the leader epoch of the regions of a new, empty table.
+const firstEpoch = 1
+
 // createTable reserves a table, its regions and its replicas. It returns ErrStaleIncarnation if a
 // chosen node has restarted, was removed or is draining. The caller must then choose nodes again.
 func (a *applier) createTable(tx state.Tx, cmd *storagepb.CreateTable) (proto.Message, error) {
-	if err := checkPlan(cmd); err != nil {
-		return nil, err
-	}
-	if err := checkCreationAbilities(tx, cmd); err != nil {
+	if err := checkCreation(tx, cmd); err != nil {
 		return nil, err
 	}
 	table, err := catalog.Reserve(tx, cmd)
 	if err != nil {
 		return nil, err
 	}
+	return a.createRoute(tx, table, cmd, firstEpoch)
+}
+
+// beginTableRestore is createTable for a table whose replicas the caller fills from a backup.
+func (a *applier) beginTableRestore(tx state.Tx, cmd *storagepb.BeginTableRestore) (proto.Message, error) {
+	if cmd.Table == nil || cmd.Table.Commit {
+		return nil, metasrv.InvalidArgument("table", "is missing, or would be public before it has its rows")
+	}
+	if err := checkCreation(tx, cmd.Table); err != nil {
+		return nil, err
+	}
+	table, err := catalog.ReserveForBackup(tx, cmd)
+	if err != nil {
+		return nil, err
+	}
+	return a.createRoute(tx, table, cmd.Table, backuplog.FirstEpoch)
+}
+
+// checkCreation makes the checks of cmd that precede the reservation of its name.
+func checkCreation(v state.View, cmd *storagepb.CreateTable) error {
+	if err := checkPlan(cmd); err != nil {
+		return err
+	}
+	return checkCreationAbilities(v, cmd)
+}
+
+// createRoute stores the planned regions of a table that was just reserved. They begin in epoch.
+func (a *applier) createRoute(tx state.Tx, table *storagepb.TableRecord, cmd *storagepb.CreateTable, epoch uint64) (proto.Message, error) {
 	registered := a.registered.cached(tx)
 	storageReplaced, err := checkPlannedNodes(registered, tx.ClusterVersion(), cmd)
 	if err != nil {
@@ -36,7 +65,7 @@ func (a *applier) createTable(tx state.Tx, cmd *storagepb.CreateTable) (proto.Me
 		return nil, err
 	}
 	route := a.scratchRoute()
-	fillInitialRoute(tx, route, metasrv.TableID(table.Id), cmd.Regions)
+	fillInitialRoute(tx, route, metasrv.TableID(table.Id), cmd.Regions, epoch)
 	route.Replicas, route.UncleanFailover = cmd.Replicas, cmd.UncleanFailover
 	markShared(route, cmd.SharedStoreId)
 	if err := a.requireSchemaAbilities(tx, route, table.Schema); err != nil {
@@ -141,7 +170,7 @@ func checkPlannedNodes(
 // fillInitialRoute overwrites route with a new table's route, and assigns replica ids. The first
 // replica of each region becomes its leader. It sets every field, because leftovers in the reused
 // record would make members diverge.
-func fillInitialRoute(tx state.Tx, route *storagepb.RouteRecord, table metasrv.TableID, planned []*storagepb.PlannedRegion) {
+func fillInitialRoute(tx state.Tx, route *storagepb.RouteRecord, table metasrv.TableID, planned []*storagepb.PlannedRegion, epoch uint64) {
 	count := 0
 	for _, p := range planned {
 		count += len(p.Replicas)
@@ -159,7 +188,7 @@ func fillInitialRoute(tx state.Tx, route *storagepb.RouteRecord, table metasrv.T
 		}
 		*regions[i] = storagepb.RegionRecord{
 			RegionId: uint64(metasrv.NewRegionID(table, number)), PartitionNumber: number, Partition: p.Partition,
-			LeaderEpoch: 1, ConfVersion: 1, LeaderReplicaId: replicas[0].ReplicaId, Replicas: replicas,
+			LeaderEpoch: epoch, ConfVersion: 1, LeaderReplicaId: replicas[0].ReplicaId, Replicas: replicas,
 		}
 	}
 	*route = storagepb.RouteRecord{TableId: uint64(table), RouteVersion: 1, Regions: regions}

@@ -125,6 +125,20 @@ func schemaForNewReplica(v state.View, id metasrv.NodeID, table *storagepb.Table
 	return catalog.ReplicaSchema(table)
 }
 
+// FindForBackup is like Find, but the table has the schema that a new replica would get. The rows
+// in a backup have that schema, even after an AlterTable that the datanodes couldn't follow.
+func FindForBackup(v state.View, name metasrv.TableName) (Record, error) {
+	record, err := Find(v, name)
+	if err != nil {
+		return Record{}, err
+	}
+	for _, replica := range allReplicas(record.Route) {
+		record.Table.Schema = schemaForNewReplica(v, metasrv.NodeID(replica.NodeId), record.Table)
+		break
+	}
+	return record, nil
+}
+
 // compareSchemas adds one SetSchema to result if any reported replica of a table is behind.
 // It doesn't read the route, so it includes regions under construction.
 func compareSchemas(v state.View, id metasrv.TableID, report []heartbeat.RegionReport, result *heartbeat.ComparisonResult) error {

@@ -216,6 +216,7 @@ type testDatanode struct {
 	storage     string
 	nonce       uint64
 	keepsLeases bool
+	abilities   []metasrvpb.Ability
 	stream      grpc.BidiStreamingClient[metasrvpb.HeartbeatRequest, metasrvpb.HeartbeatResponse]
 }
 
@@ -259,7 +260,7 @@ func (d *testDatanode) beat(t testing.TB, replicas ...*metasrvpb.RegionStat) *me
 		Peer: &metasrvpb.Peer{Id: d.id, Addr: fmt.Sprintf("127.0.0.1:%d", d.id)},
 		Node: &metasrvpb.NodeInfo{
 			Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, RegistrationNonce: cmp.Or(d.nonce, d.id), StorageUuid: d.storage,
-			Capacity: &metasrvpb.Capacity{RcusPerSecond: 1000}, KeepsLeases: d.keepsLeases,
+			Capacity: &metasrvpb.Capacity{RcusPerSecond: 1000}, KeepsLeases: d.keepsLeases, Abilities: d.abilities,
 		},
 		NodeStat:    &metasrvpb.NodeStat{Rcus: 3, Wcus: 4},
 		Sequence:    d.sequence,

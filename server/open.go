@@ -14,6 +14,7 @@ import (
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/config"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/backuplog"
 	"github.com/metasrv/metasrv/internal/events"
 	"github.com/metasrv/metasrv/internal/quota"
 	"github.com/metasrv/metasrv/internal/stops"
@@ -113,7 +114,7 @@ func Appliers() []state.Applier {
 			BeginDecision: decision.MarkRunning, EndDecision: decision.RecordOutcome,
 		}),
 		config.NewApplier(), decision.NewApplier(), auth.NewApplier(), audit.NewApplier(), timers.NewApplier(), stops.NewApplier(),
-		events.NewApplier(),
+		events.NewApplier(), backuplog.NewApplier(backuplog.Catalog{TableValue: catalog.TableValue, FindTable: catalog.FindTable}),
 	})
 }
 

@@ -65,6 +65,7 @@ func (s *Server) registerServices(r grpc.ServiceRegistrar) {
 	metasrvpb.RegisterHeartbeatServer(r, api.heartbeat)
 	metasrvpb.RegisterRouterServer(r, api.router)
 	metasrvpb.RegisterCatalogServer(r, api.catalog)
+	metasrvpb.RegisterTableBackupsServer(r, tables.NewBackups(api.router))
 	metasrvpb.RegisterStoreServer(r, api.store)
 	metasrvpb.RegisterLockServer(r, api.lock)
 	metasrvpb.RegisterElectionServer(r, locks.NewElectionService(api.lock.WaitQueues))

@@ -78,6 +78,8 @@ func ObjectOf(method string, req any) string {
 		return tableWithID(r.GetTableName(), r.GetTableId()) + suffixIf(r.GetNewTableName() != "", "as "+r.GetNewTableName())
 	case *metasrvpb.PurgeRequest:
 		return tableWithID(r.GetTableName(), r.GetTableId())
+	case *metasrvpb.BeginTableRestoreRequest:
+		return "table " + tableText(r.GetTable().GetTableName()) + suffixIf(r.GetSource() != "", "from "+r.GetSource())
 	case *metasrvpb.UnlockRequest:
 		holder, name, _ := lock.ClaimToUnlock(r)
 		return fmt.Sprintf("%s, holder %d", keyText(name), holder)

@@ -20,6 +20,7 @@ var unaudited = map[string]bool{
 	metasrvpb.Cluster_ConfirmTruncation_FullMethodName: true,
 	metasrvpb.Router_ReportFailures_FullMethodName:     true,
 	metasrvpb.Lock_KeepHolder_FullMethodName:           true,
+	metasrvpb.TableBackups_RenewRestore_FullMethodName: true,
 	metasrvpb.Cluster_OpenSession_FullMethodName:       true,
 	metasrvpb.Cluster_CloseSession_FullMethodName:      true,
 	metasrvpb.Maintenance_Sessions_FullMethodName:      true,

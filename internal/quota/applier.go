@@ -44,6 +44,7 @@ func limitOf(kind storagepb.CommandKind, payload []byte) limit {
 		storagepb.CommandKind_COMMAND_KIND_BATCH_PUT,
 		storagepb.CommandKind_COMMAND_KIND_TXN,
 		storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE,
+		storagepb.CommandKind_COMMAND_KIND_BEGIN_TABLE_RESTORE,
 		storagepb.CommandKind_COMMAND_KIND_CREATE_CATALOG,
 		storagepb.CommandKind_COMMAND_KIND_CREATE_SCHEMA:
 		return atQuota

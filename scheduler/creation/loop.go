@@ -24,6 +24,7 @@ type Loop struct {
 	*control.Term
 	placer  *Placer
 	limiter limiter
+	monitor router.CreationMonitor
 }
 
 // New returns the table creation loop for term t.
@@ -33,7 +34,6 @@ func New(t *control.Term, p *Placer) *Loop { return &Loop{Term: t, placer: p} }
 func (l *Loop) Run(ctx context.Context) {
 	ticker := time.NewTicker(abortScanInterval)
 	defer ticker.Stop()
-	var creations router.CreationMonitor
 	var counted time.Time
 	for {
 		select {
@@ -53,14 +53,14 @@ func (l *Loop) Run(ctx context.Context) {
 			continue
 		}
 		view := l.View()
-		aborts, err := creations.PlanAborts(view, l.Now(), func(id metasrv.NodeID, i metasrv.Incarnation) (bool, string) {
+		aborts, err := l.monitor.PlanAborts(view, l.Now(), func(id metasrv.NodeID, i metasrv.Incarnation) (bool, string) {
 			return l.isNodeGone(view, id, i)
 		})
 		if err != nil {
 			l.Log.Error("creations could not be checked", "error", err)
 			continue
 		}
-		l.limiter.finishRecount(creations.Unfinished())
+		l.limiter.finishRecount(l.monitor.Unfinished())
 		if control.Quarantined(view) {
 			continue // abort nothing: the restored state may lack the commit
 		}
@@ -68,6 +68,12 @@ func (l *Loop) Run(ctx context.Context) {
 			l.abort(ctx, a)
 		}
 	}
+}
+
+// RenewRestore restarts the creation timeout of a table from PlanRestore. It returns
+// ErrCreationEnded if the table was committed or aborted.
+func (l *Loop) RenewRestore(view state.View, id metasrv.TableID, token uint64) error {
+	return l.monitor.RenewRestore(view, id, token)
 }
 
 // refreshReplicaCounts brings the replica counter l.Placed up to date. Call it once per

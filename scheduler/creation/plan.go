@@ -41,6 +41,20 @@ const defaultCreationTimeout = time.Minute
 func (l *Loop) Plan(
 	ctx context.Context, view state.View, req *metasrvpb.CreateRequest, legacy bool,
 ) (command *storagepb.CreateTable, done func(revision uint64), err error) {
+	return l.plan(ctx, view, req, legacy, schemaAbilities(req))
+}
+
+// PlanRestore is like Plan, for a table that keeps the schema of a backup as it is.
+func (l *Loop) PlanRestore(
+	ctx context.Context, view state.View, req *metasrvpb.CreateRequest,
+) (command *storagepb.CreateTable, done func(revision uint64), err error) {
+	return l.plan(ctx, view, req, false, schema.Abilities(req.GetSchema()))
+}
+
+// plan is Plan for a table whose schema needs the given abilities.
+func (l *Loop) plan(
+	ctx context.Context, view state.View, req *metasrvpb.CreateRequest, legacy bool, abilities metasrvpb.AbilitySet,
+) (command *storagepb.CreateTable, done func(revision uint64), err error) {
 	regions, err := router.PlanRegions(req)
 	if err != nil {
 		return nil, nil, err
@@ -78,7 +92,7 @@ func (l *Loop) Plan(
 		}
 		request := scheduler.Request{
 			Regions: len(regions), Rotation: l.placer.rotation.Add(1), AllowLegacy: legacy, SharedStore: store,
-			ReservedRCUs: perReplica.RCUs, ReservedWCUs: perReplica.WCUs, Abilities: requiredAbilities(view, req),
+			ReservedRCUs: perReplica.RCUs, ReservedWCUs: perReplica.WCUs, Abilities: requiredAbilities(view, req, abilities),
 		}.WithRules(rules)
 		for _, request.Replicas = range replicaCounts {
 			if placed, err = placeTable(view, req.GetGroup(), statuses, loads, request); err == nil || errors.Is(err, metasrv.ErrNodesNotHeard) {
@@ -169,17 +183,26 @@ func replicaCountsFor(view state.View, req *metasrvpb.CreateRequest, legacy bool
 	return []int{min(minimum+1, router.MaxReplicas), minimum}, nil
 }
 
-// requiredAbilities returns the abilities that the datanodes of a new table need. It returns none
-// if the command will be refused for its schema or for the cluster version.
-func requiredAbilities(view state.View, req *metasrvpb.CreateRequest) metasrvpb.AbilitySet {
+// schemaAbilities returns the abilities that the schema of a new table needs. It returns none if
+// the command will be refused for its schema.
+func schemaAbilities(req *metasrvpb.CreateRequest) metasrvpb.AbilitySet {
 	initial, err := catalog.InitialSchema(req.GetSchema())
-	if err != nil || view.ClusterVersion() < heartbeat.AbilitiesMinVersion {
+	if err != nil {
+		return 0
+	}
+	return schema.Abilities(initial)
+}
+
+// requiredAbilities returns the abilities that the datanodes of a new table need, including those
+// for its schema. It returns none if the command will be refused for the cluster version.
+func requiredAbilities(view state.View, req *metasrvpb.CreateRequest, forSchema metasrvpb.AbilitySet) metasrvpb.AbilitySet {
+	if view.ClusterVersion() < heartbeat.AbilitiesMinVersion {
 		return 0
 	}
 	if req.GetMinInSyncReplicas() > 1 {
-		return schema.Abilities(initial) | metasrvpb.AbilitiesOf(metasrvpb.Ability_ABILITY_MIN_IN_SYNC)
+		return forSchema | metasrvpb.AbilitiesOf(metasrvpb.Ability_ABILITY_MIN_IN_SYNC)
 	}
-	return schema.Abilities(initial)
+	return forSchema
 }
 
 // newCreateTableCommand returns the command that creates a table with the placed regions.

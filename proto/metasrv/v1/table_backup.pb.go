@@ -86,7 +86,8 @@ type BeginTableBackupResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	// All nodes in the route, each once.
-	Peers      []*Peer     `protobuf:"bytes,2,rep,name=peers,proto3" json:"peers,omitempty"`
+	Peers []*Peer `protobuf:"bytes,2,rep,name=peers,proto3" json:"peers,omitempty"`
+	// The table has the schema that its datanodes use.
 	TableRoute *TableRoute `protobuf:"bytes,3,opt,name=table_route,json=tableRoute,proto3" json:"table_route,omitempty"`
 	// The table's settings, as in CreateRequest.
 	Replicas          uint32 `protobuf:"varint,4,opt,name=replicas,proto3" json:"replicas,omitempty"`
@@ -618,13 +619,13 @@ const file_metasrv_v1_table_backup_proto_rawDesc = "" +
 	"\btable_id\x18\x02 \x01(\x04R\atableId\x12%\n" +
 	"\x0ecreation_token\x18\x03 \x01(\x04R\rcreationToken\"O\n" +
 	"\x19RenewTableRestoreResponse\x122\n" +
-	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header2\xa2\x06\n" +
-	"\fTableBackups\x12\xa6\x01\n" +
-	"\vBeginBackup\x12#.metasrv.v1.BeginTableBackupRequest\x1a$.metasrv.v1.BeginTableBackupResponse\"L\x92\x87$H\b\x01\x10\x01\x18\x03 \x032\x12table {table_name}J*POST /v1/tables/{table_name}/backups/begin\x12\xaa\x01\n" +
-	"\fFinishBackup\x12$.metasrv.v1.FinishTableBackupRequest\x1a%.metasrv.v1.FinishTableBackupResponse\"M\x92\x87$I\b\x01\x10\x01\x18\x03 \x022\x12table {table_name}J+POST /v1/tables/{table_name}/backups/finish\x12\xad\x01\n" +
+	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header2\xe8\x06\n" +
+	"\fTableBackups\x12\xb4\x01\n" +
+	"\vBeginBackup\x12#.metasrv.v1.BeginTableBackupRequest\x1a$.metasrv.v1.BeginTableBackupResponse\"Z\x92\x87$V\b\x01\x10\x01\x18\x03 \x032 table {table_name} to {location}J*POST /v1/tables/{table_name}/backups/begin\x12\xce\x01\n" +
+	"\fFinishBackup\x12$.metasrv.v1.FinishTableBackupRequest\x1a%.metasrv.v1.FinishTableBackupResponse\"q\x92\x87$m\b\x01\x10\x01\x18\x03 \x0226table {table_name}, backup {backup_id}{error?, failed}J+POST /v1/tables/{table_name}/backups/finish\x12\xad\x01\n" +
 	"\rForgetBackups\x12%.metasrv.v1.ForgetTableBackupsRequest\x1a&.metasrv.v1.ForgetTableBackupsResponse\"M\x92\x87$I\b\x01\x10\x01\x18\x03 \x022\x12table {table_name}J+POST /v1/tables/{table_name}/backups/forget\x12v\n" +
-	"\fBeginRestore\x12$.metasrv.v1.BeginTableRestoreRequest\x1a\x19.metasrv.v1.RouteResponse\"%\x92\x87$!\b\x01\x10\x01\x18\x03 \x02J\x17POST /v1/table-restores\x12\x93\x01\n" +
-	"\fRenewRestore\x12$.metasrv.v1.RenewTableRestoreRequest\x1a%.metasrv.v1.RenewTableRestoreResponse\"6\x92\x87$2\b\x01\x10\x01\x18\x01 \x03J(POST /v1/table-restores/{table_id}/renewB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"\fBeginRestore\x12$.metasrv.v1.BeginTableRestoreRequest\x1a\x19.metasrv.v1.RouteResponse\"%\x92\x87$!\b\x01\x10\x01\x18\x03 \x02J\x17POST /v1/table-restores\x12\xa7\x01\n" +
+	"\fRenewRestore\x12$.metasrv.v1.RenewTableRestoreRequest\x1a%.metasrv.v1.RenewTableRestoreResponse\"J\x92\x87$F\b\x01\x10\x01\x18\x01 \x03(\x012\x10table {table_id}J(POST /v1/table-restores/{table_id}/renewB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_table_backup_proto_rawDescOnce sync.Once

@@ -47,7 +47,8 @@ type TableBackupsClient interface {
 	// leader_epoch 2. The caller ends with Catalog.CommitTable or Catalog.AbortTable. It needs
 	// cluster version 6.
 	BeginRestore(ctx context.Context, in *BeginTableRestoreRequest, opts ...grpc.CallOption) (*RouteResponse, error)
-	// RenewRestore starts the creation timeout of a table from BeginRestore again.
+	// RenewRestore starts the creation timeout of a table from BeginRestore again. It fails with
+	// CREATION_ENDED if the table was committed or aborted.
 	RenewRestore(ctx context.Context, in *RenewTableRestoreRequest, opts ...grpc.CallOption) (*RenewTableRestoreResponse, error)
 }
 
@@ -130,7 +131,8 @@ type TableBackupsServer interface {
 	// leader_epoch 2. The caller ends with Catalog.CommitTable or Catalog.AbortTable. It needs
 	// cluster version 6.
 	BeginRestore(context.Context, *BeginTableRestoreRequest) (*RouteResponse, error)
-	// RenewRestore starts the creation timeout of a table from BeginRestore again.
+	// RenewRestore starts the creation timeout of a table from BeginRestore again. It fails with
+	// CREATION_ENDED if the table was committed or aborted.
 	RenewRestore(context.Context, *RenewTableRestoreRequest) (*RenewTableRestoreResponse, error)
 	mustEmbedUnimplementedTableBackupsServer()
 }

@@ -108,6 +108,10 @@ const (
 	CommandKind_COMMAND_KIND_RELEASE_STOPS CommandKind = 153
 	// internal/events
 	CommandKind_COMMAND_KIND_RECORD_EVENTS CommandKind = 160
+	// internal/backuplog, and router for the restore
+	CommandKind_COMMAND_KIND_FINISH_TABLE_BACKUP  CommandKind = 168
+	CommandKind_COMMAND_KIND_FORGET_TABLE_BACKUPS CommandKind = 169
+	CommandKind_COMMAND_KIND_BEGIN_TABLE_RESTORE  CommandKind = 170
 )
 
 // Enum value maps for CommandKind.
@@ -181,6 +185,9 @@ var (
 		152: "COMMAND_KIND_RESERVE_STOPS",
 		153: "COMMAND_KIND_RELEASE_STOPS",
 		160: "COMMAND_KIND_RECORD_EVENTS",
+		168: "COMMAND_KIND_FINISH_TABLE_BACKUP",
+		169: "COMMAND_KIND_FORGET_TABLE_BACKUPS",
+		170: "COMMAND_KIND_BEGIN_TABLE_RESTORE",
 	}
 	CommandKind_value = map[string]int32{
 		"COMMAND_KIND_UNSPECIFIED":               0,
@@ -251,6 +258,9 @@ var (
 		"COMMAND_KIND_RESERVE_STOPS":             152,
 		"COMMAND_KIND_RELEASE_STOPS":             153,
 		"COMMAND_KIND_RECORD_EVENTS":             160,
+		"COMMAND_KIND_FINISH_TABLE_BACKUP":       168,
+		"COMMAND_KIND_FORGET_TABLE_BACKUPS":      169,
+		"COMMAND_KIND_BEGIN_TABLE_RESTORE":       170,
 	}
 )
 
@@ -652,7 +662,7 @@ const file_metasrv_storage_v1_entry_proto_rawDesc = "" +
 	"\aRefusal\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x14\n" +
-	"\x05field\x18\x03 \x01(\tR\x05field*\x9a\x11\n" +
+	"\x05field\x18\x03 \x01(\tR\x05field*\x90\x12\n" +
 	"\vCommandKind\x12\x1c\n" +
 	"\x18COMMAND_KIND_UNSPECIFIED\x10\x00\x12#\n" +
 	"\x1fCOMMAND_KIND_LEADER_ESTABLISHED\x10\x01\x12\x1f\n" +
@@ -722,7 +732,10 @@ const file_metasrv_storage_v1_entry_proto_rawDesc = "" +
 	"\x19COMMAND_KIND_STORE_TIMERS\x10\x90\x01\x12\x1f\n" +
 	"\x1aCOMMAND_KIND_RESERVE_STOPS\x10\x98\x01\x12\x1f\n" +
 	"\x1aCOMMAND_KIND_RELEASE_STOPS\x10\x99\x01\x12\x1f\n" +
-	"\x1aCOMMAND_KIND_RECORD_EVENTS\x10\xa0\x01B?Z=github.com/metasrv/metasrv/proto/metasrv/storage/v1;storagepbb\x06proto3"
+	"\x1aCOMMAND_KIND_RECORD_EVENTS\x10\xa0\x01\x12%\n" +
+	" COMMAND_KIND_FINISH_TABLE_BACKUP\x10\xa8\x01\x12&\n" +
+	"!COMMAND_KIND_FORGET_TABLE_BACKUPS\x10\xa9\x01\x12%\n" +
+	" COMMAND_KIND_BEGIN_TABLE_RESTORE\x10\xaa\x01B?Z=github.com/metasrv/metasrv/proto/metasrv/storage/v1;storagepbb\x06proto3"
 
 var (
 	file_metasrv_storage_v1_entry_proto_rawDescOnce sync.Once

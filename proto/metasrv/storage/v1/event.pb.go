@@ -34,6 +34,8 @@ const (
 	// DDL and procedures.
 	EventClass_EVENT_CLASS_TABLE   EventClass = 3
 	EventClass_EVENT_CLASS_PROBLEM EventClass = 4
+	// Backups of tables. Since command version 6.
+	EventClass_EVENT_CLASS_BACKUP EventClass = 5
 )
 
 // Enum value maps for EventClass.
@@ -44,6 +46,7 @@ var (
 		2: "EVENT_CLASS_NODE",
 		3: "EVENT_CLASS_TABLE",
 		4: "EVENT_CLASS_PROBLEM",
+		5: "EVENT_CLASS_BACKUP",
 	}
 	EventClass_value = map[string]int32{
 		"EVENT_CLASS_UNSPECIFIED": 0,
@@ -51,6 +54,7 @@ var (
 		"EVENT_CLASS_NODE":        2,
 		"EVENT_CLASS_TABLE":       3,
 		"EVENT_CLASS_PROBLEM":     4,
+		"EVENT_CLASS_BACKUP":      5,
 	}
 )
 
@@ -375,14 +379,15 @@ const file_metasrv_storage_v1_event_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\x12\x19\n" +
 	"\bsince_ms\x18\x03 \x01(\x03R\asinceMs\x125\n" +
-	"\x05began\x18\x04 \x01(\v2\x1f.metasrv.storage.v1.EventRecordR\x05began*\x88\x01\n" +
+	"\x05began\x18\x04 \x01(\v2\x1f.metasrv.storage.v1.EventRecordR\x05began*\xa0\x01\n" +
 	"\n" +
 	"EventClass\x12\x1b\n" +
 	"\x17EVENT_CLASS_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13EVENT_CLASS_CLUSTER\x10\x01\x12\x14\n" +
 	"\x10EVENT_CLASS_NODE\x10\x02\x12\x15\n" +
 	"\x11EVENT_CLASS_TABLE\x10\x03\x12\x17\n" +
-	"\x13EVENT_CLASS_PROBLEM\x10\x04B?Z=github.com/metasrv/metasrv/proto/metasrv/storage/v1;storagepbb\x06proto3"
+	"\x13EVENT_CLASS_PROBLEM\x10\x04\x12\x16\n" +
+	"\x12EVENT_CLASS_BACKUP\x10\x05B?Z=github.com/metasrv/metasrv/proto/metasrv/storage/v1;storagepbb\x06proto3"
 
 var (
 	file_metasrv_storage_v1_event_proto_rawDescOnce sync.Once

@@ -1,3 +1,3 @@
-// Package tables implements the Catalog and Router gRPC services: catalogs, schemas, tables and
-// routes.
+// Package tables implements the Catalog, Router and TableBackups gRPC services: catalogs, schemas,
+// tables and routes.
 package tables

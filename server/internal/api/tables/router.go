@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/heartbeat"
@@ -53,6 +55,20 @@ func (s *RouterService) CreatePublic(ctx context.Context, req *metasrvpb.CreateR
 }
 
 func (s *RouterService) create(ctx context.Context, req *metasrvpb.CreateRequest, public bool) (*metasrvpb.RouteResponse, error) {
+	plan := func(t *member.Term) (proto.Message, func(uint64), error) {
+		return t.Creations.Plan(ctx, s.member.View(), req, public)
+	}
+	return s.reserve(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, plan)
+}
+
+// planFunc places a new table, and returns the command that reserves it. See creation.Loop.Plan for
+// done.
+type planFunc func(*member.Term) (command proto.Message, done func(revision uint64), err error)
+
+// reserve executes the command of plan, which has the given kind. It returns the new table's route.
+func (s *RouterService) reserve(
+	ctx context.Context, header *metasrvpb.RequestHeader, kind storagepb.CommandKind, plan planFunc,
+) (*metasrvpb.RouteResponse, error) {
 	t := s.member.Term()
 	if t == nil {
 		return nil, s.member.NotLeaderError()
@@ -64,18 +80,17 @@ func (s *RouterService) create(ctx context.Context, req *metasrvpb.CreateRequest
 		if err := admit.Yield(ctx); err != nil { // a placement looks at all nodes
 			return nil, err
 		}
-		view := s.member.View()
 		var result storagepb.TableResult
-		command, done, err := t.Creations.Plan(ctx, view, req, public)
+		command, done, err := plan(t)
 		admit.ReleaseCPU(ctx)
 		if err != nil {
-			h, err := s.member.ResultOfEarlierAttempt(ctx, req.GetHeader(), err, &result)
+			h, err := s.member.ResultOfEarlierAttempt(ctx, header, err, &result)
 			if err != nil {
 				return nil, err
 			}
 			return s.createResponse(h, t, &result), nil
 		}
-		h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, command, &result)
+		h, err := s.member.Execute(ctx, header, kind, command, &result)
 		done(h.GetRevision())
 		// A chosen node has re-registered, so plan again. Reusing the request id is safe, because
 		// the deduplication cache doesn't store this error.
