@@ -19,6 +19,7 @@ import (
 // changingCommands lists the commands that change the cluster or are audited, by their parents.
 var changingCommands = map[string][]string{
 	"auth":         {"require"},
+	"backups":      {"forget"},
 	"config":       {"set"},
 	"data-version": {"hold", "release"},
 	"debug":        {"bundle"},
@@ -36,7 +37,7 @@ var changingCommands = map[string][]string{
 	"scheduler":    {"set", "limits", "pause", "resume", "exclude", "include"},
 	"session":      {"ttl"},
 	"snapshot":     {"save"},
-	"table":        {"alter", "drop", "undrop", "purge", "truncate", "set-replicas"},
+	"table":        {"alter", "drop", "undrop", "purge", "truncate", "set-replicas", "backup", "restore"},
 	"token":        {"create", "revoke", "confirm"},
 	"window":       {"add", "clear"},
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/datanode/nodetls"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/probe"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/usage"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -55,6 +56,15 @@ func (e *Env) loadCredentials() error {
 func (e *Env) Connect(endpoint string) (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///"+endpoint,
 		append(e.dialOptions[:len(e.dialOptions):len(e.dialOptions)], grpc.WithNoProxy(), grpc.WithDisableServiceConfig())...)
+}
+
+// DatanodeOptions returns the dial options for datanodes, with the TLS files of the global flags.
+func (e *Env) DatanodeOptions(allowPlaintext bool) (_ []grpc.DialOption, err error) {
+	dialer := nodetls.Dialer{AllowPlaintext: allowPlaintext}
+	if !e.tls.IsZero() {
+		dialer.Store, err = certs.Open(e.tls, discardLogger)
+	}
+	return dialer.Options(), err
 }
 
 // ClientConfig returns the client configuration that the global flags describe.

@@ -10,7 +10,10 @@ import (
 )
 
 // Since converts the value of --since to Unix milliseconds. It returns 0 for "".
-func Since(s string, now time.Time) (int64, error) {
+func Since(s string, now time.Time) (int64, error) { return PastTime("--since", s, now) }
+
+// PastTime is Since for the value of any flag.
+func PastTime(flag, s string, now time.Time) (int64, error) {
 	if s == "" {
 		return 0, nil
 	}
@@ -28,7 +31,7 @@ func Since(s string, now time.Time) (int64, error) {
 			return t.UnixMilli(), nil
 		}
 	}
-	return 0, usage.Errorf("--since is %q; it can be how long ago, such as 2h or 7d, or a time in UTC, such as 2026-01-31 or 2026-01-31T15:00", s)
+	return 0, usage.Errorf("%s is %q; it can be how long ago, such as 2h or 7d, or a time in UTC, such as 2026-01-31 or 2026-01-31T15:00", flag, s)
 }
 
 // parseDays parses a number of days, such as 7d.

@@ -20,6 +20,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/parse"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/tablearg"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/tablebackupcmd"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/usage"
 	"github.com/metasrv/metasrv/internal/plural"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -32,6 +33,7 @@ func New(env *ctl.Env) *cobra.Command {
 		tableGetCommand(env), tableAlterCommand(env),
 		tableRouteCommand(env), loadcmd.NewTable(env),
 		tableTruncateCommand(env), tableDropCommand(env), tableUndropCommand(env), tablePurgeCommand(env), tableSetReplicasCommand(env))
+	cmd.AddCommand(tablebackupcmd.Commands(env)...)
 	cmd.Aliases = []string{"tables"}
 	return cmd
 }

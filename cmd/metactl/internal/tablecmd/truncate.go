@@ -17,8 +17,8 @@ func tableTruncateCommand(env *ctl.Env) *cobra.Command {
 		Use: "truncate NAME", Args: usage.Args(cobra.ExactArgs(1), "the name of a table"),
 		Short: "Delete all rows of a table",
 		Long: `Deletes all rows of a table, in all regions at one moment. The table keeps its id, columns and partition rule, and its regions get
-new numbers. "metactl table undrop" does not bring the rows back, and backups of metasrv contain no rows. After a restore of an
-older backup, rows that a datanode has not deleted yet can reappear, but only through a command with --accept-data-loss.
+new numbers. "metactl table undrop" does not bring the rows back: only a "metactl table backup" has them. After a restore of an
+older backup of metasrv, rows that a datanode has not deleted yet can reappear, but only through a command with --accept-data-loss.
 
 A truncation usually takes less than a second. One that has not deleted the rows yet is given up if --wait is interrupted. Without
 --wait, it is given up after a minute, or if the metasrv leader changes.`,
