@@ -190,6 +190,8 @@ func (c *pendingCreation) abortReason(now state.LeaderTime, gone NodeGoneFunc) s
 		return "the program that restored it from a backup has stopped"
 	case now >= c.deadline:
 		return "it was not committed before its deadline"
+	case c.restoreTimeout != 0: // its caller waits for a node that restarts
+		return ""
 	}
 	for _, p := range c.planned {
 		if is, why := gone(p.node, p.number); is {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/internal/backuplog"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -55,13 +56,22 @@ func (a *applier) commitTable(tx state.Tx, cmd *storagepb.CommitTable) (proto.Me
 }
 
 // checkReplicasCreated returns ErrReplicaNotCreated unless created lists every planned replica, and
-// no node has restarted since the plan. A restarted node may have lost its new replicas.
+// no node has restarted since the plan. A restarted node may have lost its new replicas. A restore
+// takes too long to begin again, so there the node's new process may confirm a replica.
 func (a *applier) checkReplicasCreated(v state.View, route *storagepb.RouteRecord, created []*storagepb.CommittedReplica) error {
+	restore, err := backuplog.Restore(v, metasrv.TableID(route.TableId))
+	if err != nil {
+		return err
+	}
 	confirmed := newCreatedReplicas(created)
 	registered := a.registered.cached(v)
 	for region, replica := range allReplicas(route) {
 		current, ok := registered(metasrv.NodeID(replica.NodeId))
-		if err := checkReplica(region, replica, confirmed.consume(replica.ReplicaId), current, ok); err != nil {
+		creator := replica.PlannedIncarnation
+		if restore != nil && ok {
+			creator = uint64(current.Incarnation)
+		}
+		if err := checkReplica(region, replica, creator, confirmed.consume(replica.ReplicaId), current, ok); err != nil {
 			return err
 		}
 	}
@@ -124,10 +134,11 @@ func (c *createdReplicas) firstUnused() int {
 	return -1
 }
 
-// checkReplica checks that one replica was created as planned. current is the registration of its
-// node.
+// checkReplica checks that one replica was created as planned, by the incarnation creator. current
+// is the registration of its node.
 func checkReplica(
-	region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord, created *storagepb.CommittedReplica, current metasrv.Registration, registered bool,
+	region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord, creator uint64,
+	created *storagepb.CommittedReplica, current metasrv.Registration, registered bool,
 ) error {
 	refuse := func(format string, args ...any) error {
 		return metasrv.ErrReplicaNotCreated.With("replica %d of region %s on node %d: %s",
@@ -140,12 +151,12 @@ func checkReplica(
 		return refuse("it was created as a replica of region %s", metasrv.RegionID(created.RegionId))
 	case created.NodeId != replica.NodeId:
 		return refuse("it was created on node %d", created.NodeId)
-	case created.Incarnation != replica.PlannedIncarnation:
-		return refuse("it was created by incarnation %d, but planned for incarnation %d", created.Incarnation, replica.PlannedIncarnation)
+	case created.Incarnation != creator:
+		return refuse("it was created by incarnation %d, but planned for incarnation %d", created.Incarnation, creator)
 	case !registered:
 		return refuse("the node is no longer registered")
-	case uint64(current.Incarnation) != replica.PlannedIncarnation:
-		return refuse("the node has registered again (its incarnation is %d, but the replica was planned for %d)", current.Incarnation, replica.PlannedIncarnation)
+	case uint64(current.Incarnation) != creator:
+		return refuse("the node has registered again (its incarnation is %d, but the replica was planned for %d)", current.Incarnation, creator)
 	case isLost(replica, current, registered):
 		return refuse("the node has other storage now")
 	}

@@ -34,7 +34,8 @@ func (j *restoreJob) importsOf(route *client.TableRoute, table *metasrvpb.Table)
 }
 
 // plan returns a task for each replica that is not complete yet.
-func (j *restoreJob) plan(imports []*replicaImport) (tasks []task) {
+func (j *restoreJob) plan(ctx context.Context, imports []*replicaImport) (tasks []task) {
+	j.followRestarts(ctx, imports)
 	var totalBytes, doneBytes uint64
 	for _, i := range imports {
 		totalBytes += sizeOf(i.source)
@@ -46,6 +47,26 @@ func (j *restoreJob) plan(imports []*replicaImport) (tasks []task) {
 	}
 	j.meter.plan(len(imports), len(imports)-len(tasks), totalBytes, doneBytes)
 	return tasks
+}
+
+// followRestarts updates the addresses of the nodes. A node that has restarted must confirm its
+// replicas again, which takes no data if it still has them.
+func (j *restoreJob) followRestarts(ctx context.Context, imports []*replicaImport) {
+	resp, _ := j.metasrv.ListNodes(ctx, &metasrvpb.ListNodesRequest{}) // the imports don't need metasrv
+	nodes := map[metasrv.NodeID]*metasrvpb.Node{}
+	for _, node := range resp.GetNodes() {
+		nodes[metasrv.NodeID(node.GetPeer().GetId())] = node
+	}
+	for _, i := range imports {
+		node := nodes[i.node.NodeID]
+		if node == nil {
+			continue
+		}
+		i.node.Addr = node.GetPeer().GetAddr()
+		if i.created.GetIncarnation() != node.GetIncarnation() {
+			i.created = nil
+		}
+	}
 }
 
 func (j *restoreJob) importReplica(ctx context.Context, w *watchdog, i *replicaImport) error {

@@ -23,6 +23,8 @@ const (
 	renewalInterval = 10 * time.Second
 	// maxPlacements is how often a restore begins, if datanodes fail.
 	maxPlacements = 3
+	// maxCommits is how often a commit is tried, if datanodes have restarted since their imports.
+	maxCommits = 10
 	// startupTime is how long a new cluster may take to raise its version and hear from its datanodes.
 	startupTime = 5 * time.Second
 )
@@ -235,21 +237,19 @@ func (j *restoreJob) importAndCommit(ctx context.Context, plan *metasrvpb.TableR
 	if regions := j.backup.Manifest.GetRegions(); len(route.Regions) != len(regions) {
 		return nil, metasrv.ErrInternal.With("the new table has %d regions, but the backup has %d", len(route.Regions), len(regions))
 	}
-	// After the restart of a datanode, its replicas must be confirmed by the new process.
-	for range maxPlacements {
-		var table *metasrvpb.Table
-		table, err = j.importAndCommitOnce(ctx, plan, j.importsOf(route, plan.GetTable()))
-		if !errors.Is(err, metasrv.ErrReplicaNotCreated) {
+	imports := j.importsOf(route, plan.GetTable())
+	for attempt := 1; ; attempt++ {
+		if err := runRounds(ctx, j.options.Options, func(ctx context.Context) ([]task, error) { return j.plan(ctx, imports), nil }); err != nil {
+			return nil, err
+		}
+		table, err := j.commit(ctx, plan, imports)
+		if !errors.Is(err, metasrv.ErrReplicaNotCreated) || attempt == maxCommits {
 			return table, err
 		}
 	}
-	return nil, err
 }
 
-func (j *restoreJob) importAndCommitOnce(ctx context.Context, plan *metasrvpb.TableRoute, imports []*replicaImport) (table *metasrvpb.Table, err error) {
-	if err := runRounds(ctx, j.options.Options, func(context.Context) ([]task, error) { return j.plan(imports), nil }); err != nil {
-		return nil, err
-	}
+func (j *restoreJob) commit(ctx context.Context, plan *metasrvpb.TableRoute, imports []*replicaImport) (table *metasrvpb.Table, err error) {
 	commit := &metasrvpb.CommitTableRequest{TableId: plan.GetTable().GetId(), CreationToken: plan.GetCreationToken()}
 	for _, i := range imports {
 		commit.Replicas = append(commit.Replicas, i.created)

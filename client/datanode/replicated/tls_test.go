@@ -76,24 +76,25 @@ func TestTLSRolesOfEachMethod(t *testing.T) {
 	s := grpc.NewServer(cfg.ServerOptions...)
 	datanodepb.RegisterDatanodeServer(s, datanodepb.UnimplementedDatanodeServer{})
 	datanodepb.RegisterReplicationServer(s, datanodepb.UnimplementedReplicationServer{})
+	datanodepb.RegisterBackupServer(s, datanodepb.UnimplementedBackupServer{})
 	addr := certstest.Serve(t, s)
 	foreign := certstest.New(t).Node("dn", "datanode")
 	foreign.TrustedCA = cfg.TLS.Files.TrustedCA
 
 	const served, denied, disconnected = codes.Unimplemented, codes.PermissionDenied, codes.Unavailable
 	for caller, test := range map[string]struct {
-		files                 certs.Files
-		datanode, replication codes.Code
+		files                         certs.Files
+		datanode, replication, backup codes.Code
 	}{
-		"datanode":       {ca.Node("peer", "datanode"), served, served},
-		"frontend":       {ca.Client("f", "frontend"), served, denied},
-		"admin":          {ca.Client("a", "admin"), served, denied},
-		"operator":       {ca.Client("o", "operator"), denied, denied},
-		"reader":         {ca.Client("r", "reader"), denied, denied},
-		"member":         {ca.Member("m"), denied, denied},
-		"another CA":     {foreign, disconnected, disconnected},
-		"no certificate": {certs.Files{TrustedCA: foreign.TrustedCA}, disconnected, disconnected},
-		"plaintext":      {certs.Files{}, disconnected, disconnected},
+		"datanode":       {ca.Node("peer", "datanode"), served, served, denied},
+		"frontend":       {ca.Client("f", "frontend"), served, denied, denied},
+		"admin":          {ca.Client("a", "admin"), served, denied, served},
+		"operator":       {ca.Client("o", "operator"), denied, denied, denied},
+		"reader":         {ca.Client("r", "reader"), denied, denied, denied},
+		"member":         {ca.Member("m"), denied, denied, denied},
+		"another CA":     {foreign, disconnected, disconnected, disconnected},
+		"no certificate": {certs.Files{TrustedCA: foreign.TrustedCA}, disconnected, disconnected, disconnected},
+		"plaintext":      {certs.Files{}, disconnected, disconnected, disconnected},
 	} {
 		var dialer nodetls.Dialer
 		if !test.files.IsZero() {
@@ -108,6 +109,7 @@ func TestTLSRolesOfEachMethod(t *testing.T) {
 		}
 		check(datanodepb.Datanode_ServiceDesc, test.datanode)
 		check(datanodepb.Replication_ServiceDesc, test.replication)
+		check(datanodepb.Backup_ServiceDesc, test.backup)
 	}
 }
 
