@@ -367,6 +367,13 @@ rolling-restart: ## Measure a rolling restart of examples/pebble under writes: c
 	"$$tmp/test" -test.v -test.run '^$$' -test.bench RollingRestart -test.benchtime 1x -metasrv "$$tmp/metasrv" -program "$$tmp/pebble" \
 	  -data-mb $(or $(DATA_MB),2000) -missed-mb $(or $(MISSED_MB),150)
 
+.PHONY: table-backup
+table-backup: ## Measure a backup and a restore of a table of examples/pebble under writes, against a rebuild (DATA_MB=2000)
+	@$(build-soak)
+	$(GO) build -o "$$tmp/" ./cmd/metactl
+	"$$tmp/test" -test.v -test.run '^$$' -test.bench TableBackup -test.benchtime 1x -metasrv "$$tmp/metasrv" -program "$$tmp/pebble" \
+	  -metactl "$$tmp/metactl" -data-mb $(or $(DATA_MB),2000)
+
 MINIO ?= minio
 KV_HISTORY = $(GO) test -count=1 -v -timeout 30m ./internal/devtools/kithistory -metasrv $(BIN)/metasrv -program $(BIN)/kv -compare-and-set=false
 SHARED_STORAGE = $(KV_HISTORY) -minio $(MINIO)

@@ -13,6 +13,10 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/backup"
 	"github.com/metasrv/metasrv/catalog/schema"
@@ -21,6 +25,7 @@ import (
 	"github.com/metasrv/metasrv/client/tablebackup"
 	"github.com/metasrv/metasrv/internal/devtools/membertest"
 	"github.com/metasrv/metasrv/internal/devtools/storetest"
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -472,5 +477,26 @@ func TestBackupsTakeTurnsWithinTheirRate(t *testing.T) {
 			t.Errorf("three replicas of 10 s each took %s", took)
 		}
 		c.wantKeys("copy", counts)
+	})
+}
+
+func TestBackupNamesADatanodeWithoutTheService(t *testing.T) {
+	withoutService := func(c *cluster) func(context.Context, Config) error {
+		hide := func(service any, stream grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
+			if strings.Contains(info.FullMethod, datanodepb.Backup_ServiceDesc.ServiceName) {
+				return status.Error(codes.Unimplemented, "unknown service")
+			}
+			return next(service, stream)
+		}
+		return func(ctx context.Context, cfg Config) error {
+			cfg.ServerOptions = []grpc.ServerOption{grpc.StreamInterceptor(hide)}
+			return inMemory(c)(ctx, cfg)
+		}
+	}
+	simulateWith(t, withoutService, 1, func(t *testing.T, c *cluster) {
+		_, err := c.BackupTable(t.Context(), "t", c.newStore(), oneAtATime)
+		if !errors.Is(err, tablebackup.ErrNotOffered) || !strings.Contains(err.Error(), fmt.Sprint("on node ", c.leaderOf(0).id)) {
+			t.Errorf("got %v", err)
+		}
 	})
 }

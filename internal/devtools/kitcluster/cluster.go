@@ -164,7 +164,7 @@ func (c *Cluster) createTable(ctx context.Context) error {
 
 // NewClient returns a client with its own connections and routes. The caller closes it.
 func (c *Cluster) NewClient() (*replicated.Client, error) {
-	return replicated.NewClient(client.Config{Endpoints: c.endpoints(), Logger: slog.New(slog.DiscardHandler)})
+	return replicated.NewClient(client.Config{Endpoints: c.Endpoints(), Logger: slog.New(slog.DiscardHandler)})
 }
 
 // StartMember starts metasrv, and doesn't wait until it is ready.
@@ -180,7 +180,7 @@ func (c *Cluster) StartMember() (err error) {
 func (c *Cluster) StartNode(node int) (err error) {
 	c.started[node] = time.Now()
 	program := cmp.Or(c.Released[node], c.Datanode)
-	cmd := exec.Command(program, "-id", fmt.Sprint(node+1), "-addr", c.nodeAddrs[node], "-metasrv", strings.Join(c.endpoints(), ","))
+	cmd := exec.Command(program, "-id", fmt.Sprint(node+1), "-addr", c.nodeAddrs[node], "-metasrv", strings.Join(c.Endpoints(), ","))
 	cmd.Args = append(cmd.Args, c.NodeFlags...)
 	if c.Store != "" {
 		cmd.Args = append(cmd.Args, "-store", c.Store)

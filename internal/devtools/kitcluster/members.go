@@ -49,7 +49,8 @@ func (c *Cluster) startMembers() error {
 }
 
 // endpoints returns the gRPC addresses of the members.
-func (c *Cluster) endpoints() []string {
+// Endpoints returns the gRPC addresses of the members.
+func (c *Cluster) Endpoints() []string {
 	if !c.ThreeMembers {
 		return []string{c.grpcAddr}
 	}

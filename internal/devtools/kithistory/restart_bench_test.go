@@ -16,7 +16,7 @@ import (
 )
 
 var (
-	restartDataMB   = flag.Int64("data-mb", 0, "the data of each datanode in BenchmarkRollingRestart")
+	restartDataMB   = flag.Int64("data-mb", 0, "the data of each datanode in BenchmarkRollingRestart and BenchmarkTableBackup")
 	restartMissedMB = flag.Int64("missed-mb", 150, "what is written while a datanode of BenchmarkRollingRestart is down")
 )
 

@@ -1,0 +1,35 @@
+package tablebackup
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/metasrv/metasrv/internal/sleep"
+)
+
+// runSilentTask runs a task whose datanode takes that long for a step. It returns the attempts.
+func runSilentTask(t *testing.T, takes time.Duration) (attempts int, err error) {
+	silent := func(ctx context.Context, w *watchdog) error {
+		attempts++
+		return w.watch(func() error {
+			sleep.For(ctx, takes)
+			return ctx.Err()
+		})
+	}
+	err = runRounds(t.Context(), Options{}, func(context.Context) ([]task, error) { return []task{silent}, nil })
+	return attempts, err
+}
+
+func TestSlowDatanodeGetsMoreTimeAndHangingOneFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		if attempts, err := runSilentTask(t, 3*time.Minute); attempts != 3 || err != nil {
+			t.Errorf("a slow datanode: %d attempts, %v", attempts, err)
+		}
+		if attempts, err := runSilentTask(t, 24*time.Hour); attempts != minFailedRounds || !errors.Is(err, errSilent) {
+			t.Errorf("a hanging datanode: %d attempts, %v", attempts, err)
+		}
+	})
+}
