@@ -65,7 +65,7 @@ func (e *FileError) Unwrap() error { return e.Err }
 type files struct{ store Store }
 
 func (f files) errorFor(name string, err error) error {
-	return &FileError{Path: strings.TrimSuffix(f.store.String(), "/") + "/" + name, Err: err}
+	return &FileError{Path: strings.TrimSuffix(strings.TrimSuffix(f.store.String(), "/")+"/"+name, "/"), Err: err}
 }
 
 func (f files) damaged(name, format string, args ...any) error {
@@ -108,7 +108,7 @@ func (f files) get(ctx context.Context, name string) (content []byte, err error)
 }
 
 func (f files) list(ctx context.Context, folder string) (names []string, err error) {
-	err = f.call(ctx, folder, func(ctx context.Context) (err error) {
+	err = f.call(ctx, "", func(ctx context.Context) (err error) {
 		names, err = f.store.List(ctx, folder)
 		return err
 	})

@@ -134,6 +134,8 @@ var commandLines = map[string][]string{
 	"member ok-to-stop": {"m4"}, "node ok-to-stop": {"1", "--reserve", "1m"},
 	"snapshot save": nil, "snapshot inspect": nil, "snapshot verify": nil,
 	"backup list": nil, "backup verify": nil, "backup restore": nil,
+	"table backup": nil, "table restore": nil, "table backups forget": {"t"},
+	"table backups list": nil, "table backups verify": nil, "table backups prune": nil, "table backups delete": nil,
 	"data-version show": {}, "data-version hold": {}, "data-version release": {},
 	"quarantine show": {}, "quarantine end": {"1"},
 	"maintenance on": {"why"}, "maintenance off": {}, "maintenance status": {},
