@@ -143,6 +143,7 @@ func fillAdoptCommand(adopt *storagepb.RestoreTable, definition *metasrvpb.Table
 		addReplica(adopt.Regions[i], r.record())
 	}
 	incomplete := slices.ContainsFunc(byRegion, func(list []reportedReplica) bool { return len(list) == 0 })
+	incomplete = incomplete || slices.ContainsFunc(replicas, reportedReplica.awaitsBackupRows)
 	if incomplete && !slices.ContainsFunc(replicas, func(r reportedReplica) bool { return r.hasBeenUsed(configVersion{1, 1}) }) {
 		return reasonCreationUnfinished
 	}

@@ -38,6 +38,33 @@ func TestRenumberedOrphansAreNotAdopted(t *testing.T) {
 	}
 }
 
+// A table whose replicas are still being filled from a backup must not become visible. One replica
+// with a later configuration proves the commit.
+func TestTableFromABackupIsAdoptedOnlyAfterItsCommit(t *testing.T) {
+	created := &storagepb.RouteRecord{Regions: []*storagepb.RegionRecord{{LeaderEpoch: 2, ConfVersion: 1}}}
+	for _, committed := range []bool{false, true} {
+		var reported []reportedReplica
+		for number := range uint32(3) {
+			reported = append(reported, at(uint64(number+1), 2, 1, func(r *reportedReplica) {
+				r.Region = metasrv.NewRegionID(2000, number)
+				r.Role = metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER
+				r.Rows = 100
+				r.ConfVersion = 1
+			}))
+		}
+		if committed {
+			reported[0].Role = metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER
+			reported[0].ConfVersion = 2
+		}
+		if why := fillAdoptCommand(&storagepb.RestoreTable{TableId: 2000}, threePartitions(), reported); (why == "") != committed {
+			t.Errorf("committed %t: a state without the table gives %q", committed, why)
+		}
+		if got := anyReplicaUsed(reported, created); got != committed {
+			t.Errorf("committed %t: a state with the creation takes it as committed: %t", committed, got)
+		}
+	}
+}
+
 // RESTORE_TABLES keeps the region ids of its command, and refuses an id that is listed twice.
 func TestRestoredRegionsKeepTheirNumbers(t *testing.T) {
 	c := clustertest.New(t)

@@ -8,6 +8,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/heartbeat/succession"
+	"github.com/metasrv/metasrv/internal/backuplog"
 	"github.com/metasrv/metasrv/internal/watermark"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -254,5 +255,14 @@ func addReplica(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) {
 // hasBeenUsed reports whether r contains data, or has a configuration newer than the given initial
 // version. Either proves that the table's creation was committed.
 func (r reportedReplica) hasBeenUsed(created configVersion) bool {
+	if r.awaitsBackupRows() {
+		return false
+	}
 	return r.Rows > 0 || r.Log() != succession.LogPosition{} || r.version().compare(created) > 0
+}
+
+// awaitsBackupRows reports whether r is being filled from a backup of its table, and knows of no
+// commit. Such a replica may have any part of its rows.
+func (r reportedReplica) awaitsBackupRows() bool {
+	return r.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER && r.version() == configVersion{backuplog.FirstEpoch, 1}
 }
