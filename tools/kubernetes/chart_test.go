@@ -10,14 +10,18 @@ import (
 	"testing"
 
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 	"sigs.k8s.io/yaml"
 )
 
 // allOptions turns on all parts of the chart.
 const allOptions = "example.enabled=true,tls.enabled=true,monitoring.enabled=true,networkPolicy.enabled=true," +
-	"backup.existingClaim=backups,backup.instanceRole=true,restore.from=/backups,datanodes.autoscaling.enabled=true"
+	"backup.existingClaim=backups,backup.instanceRole=true,restore.from=/backups,datanodes.autoscaling.enabled=true," +
+	"tableBackup.enabled=true,tableBackup.location=s3://backups/rows"
 
 func helmTemplate(t *testing.T, args ...string) (string, error) {
 	t.Helper()
@@ -63,6 +67,8 @@ func TestChartRefusesWrongValues(t *testing.T) {
 		"datanodes.enabled=true":                                 "datanodes.image.repository",
 		"frontends.enabled=true,frontends.image.repository=mine": "frontends.ports",
 		"tls.enabled=true,tls.issuer=cert-manager":               "tls.issuerRef.name",
+		"tableBackup.enabled=true":                               "tableBackup.location",
+		"tableBackup.enabled=true,tableBackup.location=/rows":    "tableBackup.existingClaim",
 		"backup.to=bucket":                                       "backup",
 		"restore.clusterID=4830896148323016013":                  "clusterID",
 		"fullnameOverride=" + strings.Repeat("x", 43):            "42 characters",
@@ -98,10 +104,11 @@ func TestChartRestartsPodsOnlyForTheirSettings(t *testing.T) {
 	before := render(t, "--set", allOptions)
 	for values, restarted := range map[string]string{
 		"members.replicas=5,datanodes.replicas=5,cluster.stateQuota=1GiB": "",
-		"members.replicas=1":               "",
-		"members.settings.log-level=debug": "metasrv",
-		"restore.id=2":                     "metasrv",
-		"example.image.tag=next":           "metasrv-datanodes",
+		"tableBackup.enabled=false":                                       "",
+		"members.replicas=1":                                              "",
+		"members.settings.log-level=debug":                                "metasrv",
+		"restore.id=2":                                                    "metasrv",
+		"example.image.tag=next":                                          "metasrv-datanodes",
 	} {
 		after := render(t, "--set", allOptions, "--set", values)
 		for _, name := range []string{"metasrv", "metasrv-datanodes"} {
@@ -150,5 +157,58 @@ func TestChartRunsAnyDatanode(t *testing.T) {
 	}
 	if pod.SecurityContext.RunAsUser != nil || len(pod.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution) != 1 {
 		t.Errorf("want no fixed user, and required anti-affinity: %v %v", pod.SecurityContext, pod.Affinity)
+	}
+}
+
+func tableBackupPod(t *testing.T, objects map[string]string) corev1.PodTemplateSpec {
+	t.Helper()
+	job := decode[batchv1.CronJob](t, objects, "CronJob/metasrv-backup").Spec
+	pod := job.JobTemplate.Spec.Template
+	if job.ConcurrencyPolicy != batchv1.ForbidConcurrent || pod.Spec.RestartPolicy != corev1.RestartPolicyNever {
+		t.Errorf("the job has the policies %q and %q", job.ConcurrencyPolicy, pod.Spec.RestartPolicy)
+	}
+	decode[corev1.ServiceAccount](t, objects, "ServiceAccount/"+pod.Spec.ServiceAccountName)
+	return pod
+}
+
+func TestChartBacksUpNoTablesByDefault(t *testing.T) {
+	for _, values := range []string{"", "tableBackup=null"} { // null is like the values of an earlier chart
+		if job := render(t, "--set", values)["CronJob/metasrv-backup"]; job != "" {
+			t.Errorf("%q gives %s", values, job)
+		}
+	}
+}
+
+func TestChartBacksUpAllTablesAsAnAdmin(t *testing.T) {
+	objects := render(t, "--set", allOptions, "--set", "tableBackup.credentialsSecret=aws")
+	pod := tableBackupPod(t, objects)
+	container := pod.Spec.Containers[0]
+	if got, want := strings.Join(slices.Concat(container.Command, container.Args), " "), "metactl table backup --to=s3://backups/rows --keep=7 --all"; got != want {
+		t.Errorf("the job runs %q, want %q", got, want)
+	}
+	if len(container.EnvFrom) != 1 || container.EnvFrom[0].SecretRef.Name != "aws" {
+		t.Errorf("the job gets its credentials from %v", container.EnvFrom)
+	}
+	isAdmin := slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.Secret != nil && v.Secret.SecretName == "metasrv-admin-tls" })
+	if !isAdmin || !slices.Contains(container.Env, corev1.EnvVar{Name: "METACTL_CERT", Value: "/etc/metasrv-tls/tls.crt"}) {
+		t.Errorf("the job lacks the certificate of an admin: %v %v", pod.Spec.Volumes, container.Env)
+	}
+	for _, name := range []string{"NetworkPolicy/metasrv-members", "NetworkPolicy/metasrv-datanodes"} {
+		admitted := decode[networkingv1.NetworkPolicy](t, objects, name).Spec.Ingress[0].From[0].PodSelector
+		if !labels.SelectorFromSet(admitted.MatchLabels).Matches(labels.Set(pod.Labels)) {
+			t.Errorf("%s doesn't admit the job", name)
+		}
+	}
+}
+
+func TestChartBacksUpNamedTablesToAVolume(t *testing.T) {
+	pod := tableBackupPod(t, render(t, "--set", "tableBackup.enabled=true,tableBackup.existingClaim=rows,tableBackup.tables={a,b}",
+		"--set", "tableBackup.keep=0,tableBackup.rate=50MiB,tableBackup.parallel=2,tableBackup.allowPlaintext=true")).Spec
+	container := pod.Containers[0]
+	if got, want := strings.Join(container.Args, " "), "--to=/backups --parallel=2 --rate=50MiB --allow-plaintext -- a b"; got != want {
+		t.Errorf("the arguments are %q, want %q", got, want)
+	}
+	if mount, volume := container.VolumeMounts[0], pod.Volumes[0]; mount.MountPath != "/backups" || volume.PersistentVolumeClaim.ClaimName != "rows" {
+		t.Errorf("the job mounts %v from %v", mount, volume)
 	}
 }

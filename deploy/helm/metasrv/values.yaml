@@ -37,8 +37,8 @@ cluster:
   # 1 undoes it.
   minInSyncReplicas: 0
 
-# members, datanodes, frontends and controller also take these values of a pod: affinity, env,
-# envFrom, nodeSelector, podAnnotations, podLabels, priorityClassName, tolerations,
+# members, datanodes, frontends, controller and tableBackup also take these values of a pod:
+# affinity, env, envFrom, nodeSelector, podAnnotations, podLabels, priorityClassName, tolerations,
 # topologySpreadConstraints, volumeMounts and volumes. serviceAccountAnnotations can give them a
 # role of the cloud.
 members:
@@ -143,6 +143,33 @@ backup:
   instanceRole: false
   interval: 1h
   retain: 30
+
+# Scheduled backups of the rows, by a CronJob that runs "metactl table backup".
+tableBackup:
+  enabled: false
+  # In the syntax of cron, and the time zone of your Kubernetes.
+  schedule: "0 3 * * *"
+  # s3://BUCKET/PREFIX. With a claim, the default is its folder, /backups.
+  location: ""
+  # A PersistentVolumeClaim for the backups.
+  existingClaim: ""
+  # A Secret with AWS_… variables. A role of the job's service account needs none.
+  credentialsSecret: ""
+  # Whether to use the role of the cloud's machine.
+  instanceRole: false
+  # The names of the tables. Empty: all tables.
+  tables: []
+  # How many backups of each table to keep. 0: all.
+  keep: 7
+  # The limit in bytes per second, such as 50MiB. Empty: none.
+  rate: ""
+  # The value of --parallel. 0: its default.
+  parallel: 0
+  # With tls.enabled, whether the job may connect to datanodes that don't use TLS.
+  allowPlaintext: false
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+    limits: {memory: 512Mi}
 
 # Restores the metadata once, if the volumes of all members are empty.
 restore:
