@@ -16,6 +16,7 @@ import (
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/config"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/backuplog"
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -71,6 +72,10 @@ func (r *Recorder) eventsOf(c state.Change, view func() state.View) ([]event, er
 		return compare(c, r.writerEvents)
 	case prefix == heartbeat.CohortPrefix:
 		return compare(c, cohortEvents)
+	case prefix == backuplog.RestorePrefix:
+		return compare(c, restoreEvents)
+	case c.Key == backuplog.OutcomeKey:
+		return compare(c, backupEvents)
 	case c.Key == config.Key:
 		return compare(c, configEvents)
 	case c.Key == decision.SettingsKey:

@@ -31,6 +31,7 @@ const (
 	classNode    = storagepb.EventClass_EVENT_CLASS_NODE
 	classTable   = storagepb.EventClass_EVENT_CLASS_TABLE
 	classProblem = storagepb.EventClass_EVENT_CLASS_PROBLEM
+	classBackup  = storagepb.EventClass_EVENT_CLASS_BACKUP
 )
 
 // event builds a record. Its methods change the record, and return the same event.

@@ -20,7 +20,7 @@ const maxQueuedBytes = 192 << 10
 const kindEventsMissed = "events_missed"
 
 // maxUnmerged is the number of similar events in one round above which they are merged.
-var maxUnmerged = map[storagepb.EventClass]int{classNode: 10, classTable: 200}
+var maxUnmerged = map[storagepb.EventClass]int{classNode: 10, classTable: 200, classBackup: 200}
 
 // queue holds the events that are not proposed yet. It is safe for concurrent use.
 type queue struct {
