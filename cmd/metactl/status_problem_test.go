@@ -157,6 +157,9 @@ func exampleProblems() map[string][]health.Problem {
 	all["RegionsBlocked"] = []health.Problem{health.RegionsBlocked([]nodehealth.BlockedRegion{{Blocked: blocked, SharedStore: 7}})}
 	all["NodeLacksAbilities"] = []health.Problem{health.NodeLacksAbilities(3, metasrvpb.AbilitiesOf(metasrvpb.Ability_ABILITY_TTL), 2, 1)}
 	all["NodeLacksDataVersion"] = []health.Problem{health.NodeLacksDataVersion(3, nil, 2, "v2/0a1b", 1)}
+	all["TableBackupsStopped"] = []health.Problem{
+		health.TableBackupsStopped(2, health.TableBackups{Table: current, Location: "s3://backups/a", Interval: time.Hour, Error: "the bucket is full"}),
+	}
 	all["StoreLacksDataVersion"] = []health.Problem{health.StoreLacksDataVersion(7, 3, 2)}
 	all["NodeTLSFailures"] = []health.Problem{health.NodeTLSFailures("m1", "from 10.0.0.7")}
 	all["RestoredTokensUnconfirmed"] = []health.Problem{health.RestoredTokensUnconfirmed([]string{"ann (admin)"})}
