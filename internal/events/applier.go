@@ -4,10 +4,12 @@ package events
 
 import (
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/backuplog"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
@@ -21,7 +23,18 @@ const (
 
 // NewApplier returns the applier of RECORD_EVENTS.
 func NewApplier() state.Applier {
-	return state.NewApplier(state.On(storagepb.CommandKind_COMMAND_KIND_RECORD_EVENTS, recordEvents).Since(MinVersion))
+	record := state.On(storagepb.CommandKind_COMMAND_KIND_RECORD_EVENTS, recordEvents).Since(MinVersion)
+	return state.NewApplier(state.WithRequiredVersion(record, minVersionFor))
+}
+
+// minVersionFor returns the command version that the classes of the events in cmd require.
+func minVersionFor(cmd *storagepb.RecordEvents) uint32 {
+	isBackup := func(r *storagepb.EventRecord) bool { return r.GetClass() == storagepb.EventClass_EVENT_CLASS_BACKUP }
+	beganAsBackup := func(c *storagepb.EventCondition) bool { return isBackup(c.GetBegan()) }
+	if slices.ContainsFunc(cmd.GetEvents(), isBackup) || slices.ContainsFunc(cmd.GetConditions(), beganAsBackup) {
+		return backuplog.MinVersion
+	}
+	return MinVersion
 }
 
 func recordEvents(tx state.Tx, cmd *storagepb.RecordEvents) (*emptypb.Empty, error) {
