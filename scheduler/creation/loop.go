@@ -24,11 +24,13 @@ type Loop struct {
 	*control.Term
 	placer  *Placer
 	limiter limiter
-	monitor router.CreationMonitor
+	monitor *router.CreationMonitor
 }
 
 // New returns the table creation loop for term t.
-func New(t *control.Term, p *Placer) *Loop { return &Loop{Term: t, placer: p} }
+func New(t *control.Term, p *Placer) *Loop {
+	return &Loop{Term: t, placer: p, monitor: &router.CreationMonitor{}}
+}
 
 // Run aborts abandoned table creations until ctx is cancelled.
 func (l *Loop) Run(ctx context.Context) {
