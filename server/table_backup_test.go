@@ -391,3 +391,19 @@ func TestRenewRestoreErrors(t *testing.T) {
 	otherToken.TableRoutes[0].CreationToken++
 	wantRefusal(t, m.renewRestore(t, otherToken), creationEnded)
 }
+
+func TestQuotaRefusesARestore(t *testing.T) {
+	m := startLeader(t)
+	m.addDatanode(t, 1, followsSchemas)
+	if _, err := m.store().Put(timeout(t), &metasrvpb.PutRequest{Key: []byte("large"), Value: make([]byte, 1<<20)}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := m.cluster().Configure(timeout(t), &metasrvpb.ConfigureRequest{
+		Change: &metasrvpb.ConfigureRequest_StateQuotaBytes{StateQuotaBytes: 1 << 20},
+	}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := m.tableBackups().BeginRestore(timeout(t), restoreRequest("t")); refusalOf(err).Reason != metasrv.ErrQuotaExceeded.Reason {
+		t.Errorf("the restore of a table into a full state: %v", err)
+	}
+}
