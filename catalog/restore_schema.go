@@ -21,7 +21,8 @@ func CheckReportedSchema(table *storagepb.TableRecord, definition *metasrvpb.Tab
 	if err := checkColumnIDs(s); err != nil {
 		return err
 	}
-	if definition.GetId() != table.Id || s.GetMinVersion() > s.GetVersion() || max(s.GetVersion(), s.GetMinRouteVersion(), s.GetLastColumnId()) > maxReportedNumber {
+	if definition.GetId() != table.Id || s.GetMinVersion() > s.GetVersion() ||
+		max(s.GetVersion(), s.GetMinRouteVersion(), s.GetLastColumnId()) > maxReportedNumber {
 		return metasrv.InvalidArgument("schema", "is of another table, or has implausible versions")
 	}
 	return cmp.Or(NameOf(definition.TableName).Validate(), ValidateAlteredSchema("schema", s), checkPartitionColumns(table, s))

@@ -20,7 +20,8 @@ func goldenTableBackups(g *goldenLog) {
 	}
 	finish := func(id uint64, wallTimeMs int64, failure string) *storagepb.Command {
 		return cmd(storagepb.CommandKind_COMMAND_KIND_FINISH_TABLE_BACKUP, &storagepb.FinishTableBackup{
-			TableId: id, Name: goldenName("restored"), BackupId: "b2", Location: "/backups", SizeBytes: 100, Error: failure, WallTimeMs: wallTimeMs, IntervalMs: 10,
+			TableId: id, Name: goldenName("restored"), BackupId: "b2", Location: "/backups", SizeBytes: 100, Error: failure,
+			WallTimeMs: wallTimeMs, IntervalMs: 10,
 		})
 	}
 	forget := func(name string) *storagepb.Command {

@@ -146,7 +146,8 @@ func TestBeginBackupReturnsRouteAndSettings(t *testing.T) {
 			t.Fatal(err)
 		}
 		want := &metasrvpb.BeginTableBackupResponse{
-			Header: got.GetHeader(), Peers: routes.GetPeers(), TableRoute: routes.GetTableRoutes()[0], Replicas: 2, MinInSyncReplicas: minInSync, UncleanFailover: true,
+			Header: got.GetHeader(), Peers: routes.GetPeers(), TableRoute: routes.GetTableRoutes()[0],
+			Replicas: 2, MinInSyncReplicas: minInSync, UncleanFailover: true,
 		}
 		if diff := cmp.Diff(want, got, protocmp.Transform()); diff != "" {
 			t.Errorf("table %s (-want +got): %s", name, diff)
@@ -161,7 +162,9 @@ func TestBeginBackupReturnsTheSchemaOfTheDatanodes(t *testing.T) {
 	m.commit(t, begun, node)
 	altered := changedSchema()
 	altered.Columns[2].Name = "other" // datanodes can't follow this
-	if _, err := m.catalog().AlterTable(timeout(t), &metasrvpb.AlterTableRequest{TableId: tableIn(begun).GetId(), ExpectedSchemaVersion: 7, Schema: altered}); err != nil {
+	if _, err := m.catalog().AlterTable(timeout(t), &metasrvpb.AlterTableRequest{
+		TableId: tableIn(begun).GetId(), ExpectedSchemaVersion: 7, Schema: altered,
+	}); err != nil {
 		t.Fatal(err)
 	}
 	got, err := m.tableBackups().BeginBackup(timeout(t), &metasrvpb.BeginTableBackupRequest{TableName: tableName("t")})

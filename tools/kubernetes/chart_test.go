@@ -183,7 +183,8 @@ func TestChartBacksUpAllTablesAsAnAdmin(t *testing.T) {
 	objects := render(t, "--set", allOptions, "--set", "tableBackup.credentialsSecret=aws")
 	pod := tableBackupPod(t, objects)
 	container := pod.Spec.Containers[0]
-	if got, want := strings.Join(slices.Concat(container.Command, container.Args), " "), "metactl table backup --to=s3://backups/rows --keep=7 --all"; got != want {
+	const want = "metactl table backup --to=s3://backups/rows --keep=7 --all"
+	if got := strings.Join(slices.Concat(container.Command, container.Args), " "); got != want {
 		t.Errorf("the job runs %q, want %q", got, want)
 	}
 	if len(container.EnvFrom) != 1 || container.EnvFrom[0].SecretRef.Name != "aws" {
