@@ -163,7 +163,7 @@ tableBackup:
   keep: 7
   # The limit in bytes per second, such as 50MiB. Empty: none.
   rate: ""
-  # The value of --parallel. 0: its default.
+  # How many regions to read at once. 0: the default of metactl.
   parallel: 0
   # With tls.enabled, whether the job may connect to datanodes that don't use TLS.
   allowPlaintext: false
