@@ -115,7 +115,11 @@ func (j *backupJob) refreshRoute(ctx context.Context, incarnation uint64) error 
 	case len(resp.GetTableRoutes()) != 1:
 		return metasrv.ErrInternal.With("the table has %d routes", len(resp.GetTableRoutes()))
 	}
+	known := j.route.GetTable().GetSchema()
 	j.route = resp.GetTableRoutes()[0]
+	if table := j.route.GetTable(); table != nil && table.GetSchema().GetVersion() <= known.GetVersion() {
+		table.Schema = known // only BeginBackup leaves out the changes that the datanodes have not got
+	}
 	j.peers = resp.GetPeers()
 	return nil
 }

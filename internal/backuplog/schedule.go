@@ -10,13 +10,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// A schedule shows as similar gaps between backups. Short gaps need more evidence, because an
-// operator who tries the command makes a few backups in quick succession.
-const (
-	shortGap     = 50 * time.Minute
-	minLongGaps  = 2
-	minShortGaps = 5
-)
+// minSimilarGaps is the number of similar gaps between backups that show a schedule.
+const minSimilarGaps = 2
 
 // UsualInterval returns the interval of a table's backups after one more complete backup at now. It
 // returns 0 if the backups follow no schedule.
@@ -33,7 +28,7 @@ func UsualInterval(r *storagepb.TableBackupsRecord, now time.Time) time.Duration
 	for last, longest := range slices.Backward(gaps) {
 		first, _ := slices.BinarySearch(gaps, longest-longest/4)
 		similar := gaps[first : last+1]
-		if len(similar) >= minShortGaps || len(similar) >= minLongGaps && longest >= shortGap {
+		if len(similar) >= minSimilarGaps {
 			return similar[len(similar)/2]
 		}
 	}
