@@ -14,6 +14,11 @@ import (
 // HeartbeatConfig.OnRegistered may call it.
 func (t *HeartbeatTask) ClusterID() uint64 { return cmp.Or(t.cfg.ClusterID, t.learnedClusterID.Load()) }
 
+// IncarnationStamp is Client.IncarnationStamp with this node as the sender.
+func (t *HeartbeatTask) IncarnationStamp() *metasrvpb.IncarnationStamp {
+	return t.client.IncarnationStamp(t.sender)
+}
+
 // expectedClusterID returns the cluster that heartbeats name. The client may know its cluster
 // before the first heartbeat, and the node must not register in another one.
 func (t *HeartbeatTask) expectedClusterID() uint64 {

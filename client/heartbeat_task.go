@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"sync"
@@ -194,6 +195,8 @@ type HeartbeatTask struct {
 	client *Client
 	cfg    HeartbeatConfig
 	logger *slog.Logger
+	// sender names the node in an IncarnationStamp.
+	sender string
 	// startedAt is when the task was created. Report timestamps are computed as startedAt plus the
 	// elapsed monotonic time, so they never jump.
 	startedAt time.Time
@@ -256,6 +259,7 @@ func NewHeartbeatTask(c *Client, cfg HeartbeatConfig) *HeartbeatTask {
 		client:       c,
 		cfg:          cfg,
 		logger:       cfg.Logger.With("node_id", cfg.Peer.GetId()),
+		sender:       fmt.Sprintf("node %d at %s", cfg.Peer.GetId(), cfg.Peer.GetAddr()),
 		startedAt:    time.Now(),
 		wake:         make(chan struct{}, 1),
 		groupChanged: make(chan struct{}, 1),

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -25,13 +24,13 @@ type clusterIdentity struct {
 }
 
 // compare returns -1 if i is an older incarnation than the given one, 1 if it is newer, and 0 if
-// the order is unknown. It compares restore times first, because two restores of the same backup
-// have equal generations.
+// the order is unknown.
 func (i clusterIdentity) compare(known clusterIdentity) int {
-	if i.restoredAt != 0 && i.restoredAt != known.restoredAt {
-		return cmp.Compare(i.restoredAt, known.restoredAt)
-	}
-	return cmp.Compare(i.generation, known.generation)
+	return i.stamp("").Compare(known.stamp(""))
+}
+
+func (i clusterIdentity) stamp(sender string) *metasrvpb.IncarnationStamp {
+	return &metasrvpb.IncarnationStamp{Incarnation: i.incarnation, Generation: i.generation, RestoredAtMs: i.restoredAt, Sender: sender}
 }
 
 // clusterIdentityTracker detects a cluster restore or recovery (a new incarnation) from response
@@ -128,6 +127,17 @@ func (l *clusterIdentityTracker) incarnation() uint64 {
 		return known.incarnation
 	}
 	return 0
+}
+
+// IncarnationStamp returns the stamp for a request to a datanode, which protects the datanode from
+// a restored copy of its cluster. sender names the caller in metactl status. The result is nil if
+// the cluster was never restored or recovered, or has not responded yet.
+func (c *Client) IncarnationStamp(sender string) *metasrvpb.IncarnationStamp {
+	known := c.identities.current.Load()
+	if known == nil || known.incarnation == 0 {
+		return nil
+	}
+	return known.stamp(sender)
 }
 
 // restoreCount returns a counter that increases whenever the client detects a cluster restore

@@ -15,7 +15,7 @@ func (m *Manager) CreateReplica(ctx context.Context, request *datanodepb.CreateR
 	// Read first, so that the replica isn't attributed to a later registration.
 	incarnation := m.cfg.Heartbeats.Incarnation()
 	config, id := request.GetConfig(), metasrv.ReplicaID(request.GetRoute().GetReplicaId())
-	switch err := m.checkAddressee(request.GetRoute()); {
+	switch err := m.CheckAddressee(ctx, request.GetRoute()); {
 	case err != nil:
 		return nil, err
 	case id == 0 || config.GetLeaderEpoch() == 0 || replicaIn(config, uint64(id)) == nil:

@@ -87,10 +87,11 @@ type Progress struct {
 func (f *Follower) Progress() Progress {
 	l := f.l
 	cluster := l.region.m.cfg.Self.Cluster()
+	stamp := l.region.m.IncarnationStamp()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	p := Progress{Peer: f.config.GetPeer(), Match: f.match, Known: f.matchKnown, Committed: l.committed, Required: f.required(), InSync: f.config.GetInSync()}
-	p.Route = &Route{ClusterId: cluster, NodeId: p.Peer.GetId(), RegionId: uint64(l.region.id), ReplicaId: f.id, LeaderEpoch: l.epoch}
+	p.Route = &Route{ClusterId: cluster, NodeId: p.Peer.GetId(), RegionId: uint64(l.region.id), ReplicaId: f.id, LeaderEpoch: l.epoch, Stamp: stamp}
 	f.addSchema(p.Route)
 	l.addForks(p.Route)
 	p.Route.LogSequence, p.Route.Awaited = new(f.l.last), p.Required && p.Known

@@ -134,6 +134,7 @@ func (m *Manager) advice() *metasrvpb.HealthAdvice {
 func (m *Manager) healthReport(diskErr error) *metasrvpb.HealthReport {
 	report := &metasrvpb.HealthReport{Pings: m.cfg.Pinger != nil, UnreachablePeers: m.pings.Unreachable()}
 	m.health.fill(report)
+	report.RefusedSenders = m.guard.RefusedSenders(func(id metasrv.RegionID) uint64 { return m.state(id).Epoch })
 	switch m.conditionOf(diskErr) {
 	case diskFails:
 		report.StorageFaults = append(report.StorageFaults, &metasrvpb.StorageFault{Kind: metasrvpb.StorageFault_KIND_FAILS, Error: errorText(diskErr)})

@@ -45,9 +45,9 @@ func admitRead(limiter *client.TableLimiter, route *Route) error {
 // limiterFor returns nil for an outdated route. Such a request fails anyway, and its sender must
 // learn that from the error.
 func (n *Node[R]) limiterFor(route *Route) *client.TableLimiter {
-	s := n.manager.state(metasrv.RegionID(route.GetRegionId()))
+	s, err := n.manager.checkAddressee(context.Background(), route)
 	epoch := route.GetLeaderEpoch()
-	if uint64(s.ID) != route.GetReplicaId() || epoch < s.Epoch || epoch == s.Epoch && (!s.Leads() || s.isSealed()) {
+	if err != nil || uint64(s.ID) != route.GetReplicaId() || epoch < s.Epoch || epoch == s.Epoch && (!s.Leads() || s.isSealed()) {
 		return nil
 	}
 	return n.limiter

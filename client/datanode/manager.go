@@ -14,11 +14,13 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/datanode/internal/incarnation"
 	"github.com/metasrv/metasrv/client/internal/ping"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Heartbeats is the part of client.HeartbeatTask that a Manager uses.
+// Heartbeats is the part of client.HeartbeatTask that a Manager uses. A wrapper should also pass on
+// the methods HealthAdvice and IncarnationStamp.
 type Heartbeats interface {
 	Incarnation() uint64
 	Beat()
@@ -65,6 +67,7 @@ type Manager struct {
 	health     nodeHealth
 	calls      storageCalls
 	pings      ping.Monitor
+	guard      *incarnation.Guard
 	// leaderSlots and followerSlots are separate, so that a follower never stalls behind new
 	// writes.
 	leaderSlots, followerSlots *semaphore.Weighted
@@ -86,6 +89,8 @@ func NewManager(cfg ManagerConfig) *Manager {
 	m.fillers, m.firstCopies = map[metasrv.RegionID]*filler{}, semaphore.NewWeighted(maxFirstCopies)
 	m.creations = semaphore.NewWeighted(maxCreations)
 	m.seals = newSealBatch(cfg.Store, cfg.Seals)
+	source, _ := cfg.Heartbeats.(incarnation.Source) // may be nil
+	m.guard = incarnation.NewGuard(source, cfg.Logger)
 	slots := int64(writesPerCore * runtime.GOMAXPROCS(0))
 	m.leaderSlots, m.followerSlots = semaphore.NewWeighted(slots), semaphore.NewWeighted(slots)
 	m.health.requestedAt, m.calls.byRegion = time.Now(), map[metasrv.RegionID]replicaCalls{}
@@ -200,26 +205,50 @@ func (m *Manager) state(id metasrv.RegionID) ReplicaState {
 
 // Lookup returns the replica that route names, whatever its epoch and role. It returns an
 // InvalidRouteError if the replica is not here, and metasrv.ErrWrongNode for another node's route.
+// It returns metasrv.ErrNotReady for a route from a restore that metasrv has not announced.
 func (m *Manager) Lookup(route *Route) (ReplicaState, error) {
-	state := m.state(metasrv.RegionID(route.GetRegionId()))
-	switch err := m.checkAddressee(route); {
-	case err != nil:
+	state, err := m.checkAddressee(context.Background(), route)
+	if err != nil {
 		return state, err
+	}
+	return state, m.checkReplica(state, route)
+}
+
+// checkReplica returns nil if state is the replica that route names, and can be used.
+func (m *Manager) checkReplica(state ReplicaState, route *Route) error {
+	switch {
 	case state.ID == 0:
-		return state, state.invalidRoute("the replica is not on this datanode")
+		return state.invalidRoute("the replica is not on this datanode")
 	case uint64(state.ID) != route.GetReplicaId():
-		return state, state.invalidRoute("the replica on this datanode is another one")
+		return state.invalidRoute("the replica on this datanode is another one")
 	case state.Damage == nil && m.region(state.Region).closed.Load():
-		return state, ReplicaState{Region: state.Region}.invalidRoute("the replica on this datanode is closed")
+		return ReplicaState{Region: state.Region}.invalidRoute("the replica on this datanode is closed")
 	case state.Config.GetLineage() != nil:
 		m.prioritizeIfAwaited(state, route.GetLeaderEpoch())
 	}
-	return state, state.Damage
+	return state.Damage
 }
 
-func (m *Manager) checkAddressee(route *Route) error {
-	return cmp.Or(m.cfg.Self.Check(route.GetClusterId(), metasrv.NodeID(route.GetNodeId())), m.Ready())
+// checkAddressee returns an error unless route is for this node, in this incarnation of its
+// cluster. It also returns the local replica of the route's region.
+func (m *Manager) checkAddressee(ctx context.Context, route *Route) (ReplicaState, error) {
+	state := m.state(metasrv.RegionID(route.GetRegionId()))
+	if err := cmp.Or(m.cfg.Self.Check(route.GetClusterId(), metasrv.NodeID(route.GetNodeId())), m.Ready()); err != nil {
+		return state, err
+	}
+	return state, m.guard.Check(ctx, route, state.Epoch)
 }
+
+// CheckAddressee returns the error with which Lookup refuses a route for another node, cluster or
+// incarnation. Use it for a request that needs no replica, such as a creation.
+func (m *Manager) CheckAddressee(ctx context.Context, route *Route) error {
+	_, err := m.checkAddressee(ctx, route)
+	return err
+}
+
+// IncarnationStamp returns the Route.stamp for a request to another datanode. It may be nil.
+// Follower.Progress sets it by itself.
+func (m *Manager) IncarnationStamp() *metasrvpb.IncarnationStamp { return m.guard.Stamp() }
 
 // leaderships returns the leaderships of all regions that this node leads, in random order.
 func (m *Manager) leaderships() (all []*leadership) {

@@ -233,6 +233,9 @@ func (n *Node[R]) CreateReplica(ctx context.Context, request *datanodepb.CreateR
 	return n.manager.CreateReplica(ctx, request)
 }
 
+// IncarnationStamp is like Manager.IncarnationStamp.
+func (n *Node[R]) IncarnationStamp() *metasrvpb.IncarnationStamp { return n.manager.IncarnationStamp() }
+
 // State returns the role and the log of the local replica of a region. Its ID is 0 without one.
 func (n *Node[R]) State(region metasrv.RegionID) ReplicaState { return n.manager.state(region) }
 

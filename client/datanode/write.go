@@ -35,8 +35,12 @@ type Append struct {
 
 // leadershipFor returns the leadership that route names.
 func (m *Manager) leadershipFor(ctx context.Context, route *Route) (*leadership, error) {
+	state, err := m.checkAddressee(ctx, route)
+	if err != nil {
+		return nil, err
+	}
 	m.health.update(func() { m.health.requestedAt = time.Now() })
-	state, err := m.Lookup(route)
+	err = m.checkReplica(state, route)
 	if err == nil {
 		err = m.awaitSchema(ctx, state, route.GetSchemaVersion())
 	}
@@ -157,7 +161,11 @@ func (l *leadership) publish(last uint64, grace time.Duration) {
 func (m *Manager) Follow(ctx context.Context, route *Route, store func() error) (ack *Ack, err error) {
 	epoch := route.GetLeaderEpoch()
 	err = m.withStorage(ctx, metasrv.RegionID(route.GetRegionId()), func(g *region, before ReplicaState) error {
-		switch state, err := m.Lookup(route); {
+		state, err := m.checkAddressee(ctx, route)
+		if err != nil {
+			return err
+		}
+		switch err := m.checkReplica(state, route); {
 		case err != nil:
 			return err
 		case state.isFilling():

@@ -112,3 +112,14 @@ func TestSetBackLeaderGivesUp(t *testing.T) {
 		w.want("a later epoch", w.m.CheckWrite(w.t.Context(), routeIn(3)), nil)
 	})
 }
+
+// A leader of a release sends no stamp, so only its epoch shows that it belongs to a restored copy.
+func TestFollowerRefusesEpochOfUnannouncedRestore(t *testing.T) {
+	simulate(t, func(w *world) {
+		_, err := w.m.Follow(w.t.Context(), routeIn(1<<30), func() error { return errAway })
+		w.want("the request", err, metasrv.ErrNotReady)
+		if epoch := w.m.state(testRegion).Epoch; epoch != 1 {
+			t.Errorf("the replica has epoch %d, want 1", epoch)
+		}
+	})
+}

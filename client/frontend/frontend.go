@@ -60,6 +60,8 @@ type Frontend struct {
 	routes   *client.RouteCache
 	stop     context.CancelFunc
 	watching sync.WaitGroup
+	// sender names the frontend in an IncarnationStamp.
+	sender string
 
 	mu sync.Mutex
 	// refreshed has the tables whose routes were invalidated since refreshedSince.
@@ -78,7 +80,7 @@ func NewWithConfig(c *client.Client, cfg Config) *Frontend {
 	host, _ := os.Hostname() // empty after an error
 	cfg.Name = strings.ToValidUTF8(cmp.Or(cfg.Name, host, "unnamed"), "?")
 	ctx, stop := context.WithCancel(context.Background())
-	f := &Frontend{cfg: cfg, client: c, routes: cfg.Routes, stop: stop, requests: newRequestLog()}
+	f := &Frontend{cfg: cfg, client: c, routes: cfg.Routes, stop: stop, requests: newRequestLog(), sender: "frontend " + cfg.Name}
 	if f.routes == nil {
 		f.routes = client.NewRouteCache(c)
 		f.watching.Go(func() { _ = f.routes.Run(ctx) }) // without the watch, failed requests refresh routes
@@ -283,9 +285,15 @@ func (f *Frontend) sendToLeader(ctx context.Context, route *client.TableRoute, r
 // RouteTo returns the route for a request to one replica of region.
 func (f *Frontend) RouteTo(region *client.Region, replica client.Endpoint) *datanode.Route {
 	return &datanode.Route{
-		ClusterId: f.client.ClusterID(), NodeId: uint64(replica.NodeID),
+		ClusterId: f.client.ClusterID(), NodeId: uint64(replica.NodeID), Stamp: f.IncarnationStamp(),
 		RegionId: uint64(region.ID), ReplicaId: uint64(replica.ReplicaID), LeaderEpoch: region.LeaderEpoch,
 	}
+}
+
+// IncarnationStamp returns the stamp of RouteTo, for a database with routes of its own. It may be
+// nil.
+func (f *Frontend) IncarnationStamp() *metasrvpb.IncarnationStamp {
+	return f.client.IncarnationStamp(f.sender)
 }
 
 func peerOf(e client.Endpoint) *metasrvpb.Peer {

@@ -69,6 +69,7 @@ func exampleProblems() map[string][]health.Problem {
 		"MemberListUnavailable": {health.MemberListUnavailable()},
 		"StatsUnavailable":      {health.StatsUnavailable(errors.New("deadline exceeded"))},
 		"StatesDiverged":        {health.StatesDiverged("m1, m2 and m3 have different states at index 7")},
+		"OtherIncarnationCalls": {health.OtherIncarnationCalls([]metasrv.NodeID{1}, nil), health.OtherIncarnationCalls([]metasrv.NodeID{1, 2}, strings.Fields("a b c d"))},
 		"RebuildStillSet":       {health.RebuildStillSet("m1")},
 		"BackupOverdue":         {health.BackupOverdue("/backups", time.Time{}), health.BackupOverdue("s3://backups/a", time.Unix(1, 0).UTC())},
 		"SwitchRetried":         {health.SwitchRetried(5, "split region 1024/0", "node 2 is slow")},

@@ -2,12 +2,16 @@ package health
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/internal/plural"
 	"github.com/metasrv/metasrv/internal/shell"
 )
+
+// maxNamedSenders is how many senders OtherIncarnationCalls names.
+const maxNamedSenders = 3
 
 // Quarantined describes a restored or recovered cluster that awaits the operator's confirmation.
 func Quarantined(cluster uint64) Problem {
@@ -45,6 +49,24 @@ func BackupOverdue(store string, last time.Time) Problem {
 	return notice("backup_overdue", "%s", description).
 		inspect("The log of the metasrv leader says why: look for \"no backup was saved\". What is there", "metactl backup list "+shell.Arg(store)).
 		run("Until that is fixed, save a backup yourself", "metactl snapshot save FILE")
+}
+
+// OtherIncarnationCalls describes the senders of a restored cluster whose requests the nodes
+// refuse. senders may be empty.
+func OtherIncarnationCalls(nodes []metasrv.NodeID, senders []string) Problem {
+	from := "a restored copy of this cluster"
+	if len(senders) > 0 {
+		from += ": " + strings.Join(senders[:min(len(senders), maxNamedSenders)], ", ")
+	}
+	if more := len(senders) - maxNamedSenders; more > 0 {
+		from += fmt.Sprintf(" and %d more", more)
+	}
+	return notice("other_incarnation", "in the last minute, %s, such as node %d, refused requests from %s",
+		plural.Count(uint64(len(nodes)), "datanode"), nodes[0], from).
+		suchAs(nodeSubject(nodes[0])).
+		advise("Stop all processes of the copy, because datanodes of releases up to 0.4.0 would obey it").
+		advise("If the copy is meant to replace this cluster, stop the members of this cluster instead").
+		run("The notice ends a minute later", cmdAwaitElection)
 }
 
 // RebuildStillSet describes a member that would rebuild the cluster again if all were empty.

@@ -100,6 +100,9 @@ func sanitize(node metasrv.NodeID, r *metasrvpb.HealthReport) *metasrvpb.HealthR
 			clean.UnreachablePeers = append(clean.UnreachablePeers, &metasrvpb.UnreachablePeer{NodeId: p.GetNodeId(), DurationMs: p.GetDurationMs()})
 		}
 	}
+	for _, s := range head(r.GetRefusedSenders()) {
+		clean.RefusedSenders = append(clean.RefusedSenders, s.WithSender(Printable(s.GetSender())))
+	}
 	return clean
 }
 
@@ -183,4 +186,17 @@ func (g *Registry) IsOverloaded(id metasrv.NodeID) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.nodes[id].Report.GetOverloaded()
+}
+
+// RefusedSenders returns the senders of other incarnations that the running datanodes report.
+func (g *Registry) RefusedSenders(now time.Time) map[metasrv.NodeID][]*metasrvpb.IncarnationStamp {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	byNode := map[metasrv.NodeID][]*metasrvpb.IncarnationStamp{}
+	for id, n := range g.nodes {
+		if senders := n.Report.GetRefusedSenders(); len(senders) > 0 && g.reports(now).isCurrent(n) {
+			byNode[id] = senders
+		}
+	}
+	return byNode
 }

@@ -113,6 +113,7 @@ func (r *replica) startFetch(ctx context.Context) (datanodepb.Replication_FetchC
 	}
 	route := &datanode.Route{
 		ClusterId: r.s.node.Self().Cluster(), NodeId: leader.GetPeer().GetId(), RegionId: uint64(r.info.Region), ReplicaId: leader.GetReplicaId(),
+		Stamp: r.s.node.IncarnationStamp(),
 	}
 	request := &datanodepb.FetchRequest{Route: route, Sequence: blocked.seq, DataVersions: r.s.build.versions.Proto()}
 	return datanodepb.NewReplicationClient(conn).Fetch(ctx, request)

@@ -47,7 +47,6 @@ func (s *service) CreateReplica(ctx context.Context, request *datanodepb.CreateR
 
 func (s *service) Write(ctx context.Context, request *datanodepb.WriteRequest) (*datanodepb.WriteResponse, error) {
 	began := time.Now()
-	s.recordKey(request.GetRoute(), request.GetKey())
 	result, err := s.write(ctx, request)
 	s.metrics.writes.observe(began, err)
 	return &datanodepb.WriteResponse{Result: result}, datanode.ToGRPC(err)

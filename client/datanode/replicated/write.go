@@ -97,6 +97,7 @@ func (s *service) write(ctx context.Context, request *datanodepb.WriteRequest) (
 	}
 	r, err := s.node.Lookup(request.GetRoute())
 	if err == nil {
+		s.recordKey(request.GetRoute(), request.GetKey())
 		size := sharedlog.EntrySize(&datanodepb.Entry{Key: request.GetKey(), Value: request.GetValue(), WriteId: request.GetWriteId()})
 		err = s.node.AdmitWrite(request.GetRoute(), size)
 	}

@@ -93,7 +93,7 @@ func (n *Node[R]) CreateReplica(ctx context.Context, request *datanodepb.CreateR
 func (n *Node[R]) CreateReplicaWith(ctx context.Context, request *datanodepb.CreateReplicaRequest, creator Creator) (*datanodepb.CreateReplicaResponse, error) {
 	// Read first, so that the replica isn't attributed to a later registration.
 	incarnation := n.heartbeats.Incarnation()
-	if err := n.checkAddressee(request.GetRoute()); err != nil {
+	if err := n.checkAddressee(ctx, request.GetRoute()); err != nil {
 		return nil, err
 	}
 	table, config := request.GetTable(), request.GetConfig()

@@ -15,6 +15,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/datanode/internal/handover"
+	"github.com/metasrv/metasrv/client/datanode/internal/incarnation"
 	"github.com/metasrv/metasrv/client/resources"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -30,6 +31,7 @@ type Node[R any] struct {
 	storeID    uint64
 	client     *client.Client
 	heartbeats *client.HeartbeatTask
+	guard      *incarnation.Guard
 	limiter    *client.TableLimiter
 	meter      *resources.Meter
 	stopProbe  func()
@@ -100,6 +102,7 @@ func NewNode[R any](ctx context.Context, cfg Config, engine Engine[R]) (*Node[R]
 	cfg.Logger.Info("node uses a shared store", "store_id", n.storeID, "location", cfg.storeLocation())
 	n.health.noteRequest()
 	n.heartbeats = client.NewHeartbeatTask(n.client, n.heartbeatConfig())
+	n.guard = incarnation.NewGuard(n.heartbeats, cfg.Logger)
 	return n, nil
 }
 

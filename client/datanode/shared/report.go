@@ -25,6 +25,7 @@ func (n *Node[R]) openings() []*opening[R] {
 // collect returns the report for a heartbeat.
 func (n *Node[R]) collect(ctx context.Context) (client.HeartbeatReport, error) {
 	report := client.HeartbeatReport{Health: n.health.report(n.cfg.Pinger != nil)}
+	report.Health.RefusedSenders = n.guard.RefusedSenders(func(metasrv.RegionID) uint64 { return 0 })
 	if n.stopping.Load() {
 		n.prepareHandovers(ctx)
 	}

@@ -58,6 +58,9 @@ func (n *Node[R]) Read(ctx context.Context, route *datanode.Route, read func(ctx
 // serve calls handle if the region of route is open and has a lease. The region is not closed
 // before handle returns.
 func (n *Node[R]) serve(ctx context.Context, route *datanode.Route, handle func(context.Context, *opening[R]) error) error {
+	if err := n.checkAddressee(ctx, route); err != nil {
+		return err
+	}
 	n.health.noteRequest()
 	o, err := n.awaitOpen(ctx, route)
 	if err != nil {
@@ -75,9 +78,6 @@ func (n *Node[R]) serve(ctx context.Context, route *datanode.Route, handle func(
 
 // awaitOpen returns the opening that route names, once it is open or has ended.
 func (n *Node[R]) awaitOpen(ctx context.Context, route *datanode.Route) (*opening[R], error) {
-	if err := n.checkAddressee(route); err != nil {
-		return nil, err
-	}
 	region, epoch := metasrv.RegionID(route.GetRegionId()), route.GetLeaderEpoch()
 	o := n.lookup(region)
 	if o != nil && (epoch > o.info.Epoch || epoch == o.info.Epoch && o.ctx.Err() == nil && !isClosed(o.opened)) {
@@ -105,8 +105,13 @@ func (n *Node[R]) awaitOpen(ctx context.Context, route *datanode.Route) (*openin
 	return o, nil
 }
 
-func (n *Node[R]) checkAddressee(route *datanode.Route) error {
-	return cmp.Or(n.Self().Check(route.GetClusterId(), metasrv.NodeID(route.GetNodeId())), n.checkRegistered())
+// checkAddressee returns an error unless route is for this node, in this incarnation of its
+// cluster. The guard gets no epoch, because no request raises the epoch of an opening.
+func (n *Node[R]) checkAddressee(ctx context.Context, route *datanode.Route) error {
+	if err := cmp.Or(n.Self().Check(route.GetClusterId(), metasrv.NodeID(route.GetNodeId())), n.checkRegistered()); err != nil {
+		return err
+	}
+	return n.guard.Check(ctx, route, 0)
 }
 
 // admit adds a request to o.requests, if the region is open and has a lease.

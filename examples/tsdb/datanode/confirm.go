@@ -59,10 +59,10 @@ func (g *region) confirmInSyncWithLeader(ctx context.Context) error {
 	}
 	for _, c := range state.Config.GetReplicas() {
 		if c.GetReplicaId() == state.Config.GetLeaderReplicaId() && state.Config.GetLeaderEpoch() == state.LeaderEpoch {
-			resp, err := g.service.sendConfirmRequest(ctx, c.GetPeer(), &tsdbpb.ConfirmRequest{
-				Route:           &tsdbpb.Route{RegionId: uint64(r.Region()), ReplicaId: c.GetReplicaId(), LeaderEpoch: state.LeaderEpoch},
-				ReaderReplicaId: uint64(r.ID()),
-			})
+			route := &tsdbpb.Route{
+				RegionId: uint64(r.Region()), ReplicaId: c.GetReplicaId(), LeaderEpoch: state.LeaderEpoch, Stamp: g.service.manager.IncarnationStamp(),
+			}
+			resp, err := g.service.sendConfirmRequest(ctx, c.GetPeer(), &tsdbpb.ConfirmRequest{Route: route, ReaderReplicaId: uint64(r.ID())})
 			if err != nil {
 				return err
 			}

@@ -128,6 +128,7 @@ func kitRoute(route *tsdbpb.Route) *kit.Route {
 	return &kit.Route{
 		RegionId: route.GetRegionId(), ReplicaId: route.GetReplicaId(), LeaderEpoch: route.GetLeaderEpoch(), Awaited: route.GetAwaited(),
 		SchemaVersion: route.GetSchemaVersion(), Schema: route.GetSchema(), Forks: route.GetForks(), VerifiedSequence: route.VerifiedSequence,
+		Stamp: route.GetStamp(),
 	}
 }
 
@@ -136,5 +137,6 @@ func tsdbRoute(route *kit.Route) *tsdbpb.Route {
 	return &tsdbpb.Route{
 		RegionId: route.GetRegionId(), ReplicaId: route.GetReplicaId(), LeaderEpoch: route.GetLeaderEpoch(), Awaited: route.GetAwaited(),
 		SchemaVersion: route.GetSchemaVersion(), Schema: route.GetSchema(), Forks: route.GetForks(), VerifiedSequence: route.VerifiedSequence,
+		Stamp: route.GetStamp(),
 	}
 }

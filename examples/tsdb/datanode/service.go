@@ -182,7 +182,7 @@ func (s *Service) CreateRegion(
 	if incarnation == 0 {
 		return nil, toStatus(metasrv.ErrNotReady.With("node %s is not registered with metasrv yet", s.node))
 	}
-	if err := s.manager.Ready(); err != nil {
+	if err := s.manager.CheckAddressee(ctx, kitRoute(request.GetRoute())); err != nil {
 		return nil, toStatus(err)
 	}
 	if request.GetRole() == learnerRole {

@@ -392,6 +392,79 @@ func (x *ResponseHeader) GetMembersDigest() uint32 {
 	return 0
 }
 
+// IncarnationStamp names the incarnation of the cluster that the sender of a request to a datanode
+// belongs to. See docs/datanode-protocol.md.
+type IncarnationStamp struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The cluster_incarnation, cluster_generation and cluster_restored_at_ms of the latest
+	// ResponseHeader that the sender has accepted.
+	Incarnation  uint64 `protobuf:"varint,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Generation   uint64 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`
+	RestoredAtMs uint64 `protobuf:"varint,3,opt,name=restored_at_ms,json=restoredAtMs,proto3" json:"restored_at_ms,omitempty"`
+	// Who sends the request (human-readable), such as "node 3 at 10.0.0.3:4001".
+	Sender        string `protobuf:"bytes,4,opt,name=sender,proto3" json:"sender,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *IncarnationStamp) Reset() {
+	*x = IncarnationStamp{}
+	mi := &file_metasrv_v1_header_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *IncarnationStamp) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*IncarnationStamp) ProtoMessage() {}
+
+func (x *IncarnationStamp) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_header_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use IncarnationStamp.ProtoReflect.Descriptor instead.
+func (*IncarnationStamp) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_header_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *IncarnationStamp) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *IncarnationStamp) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *IncarnationStamp) GetRestoredAtMs() uint64 {
+	if x != nil {
+		return x.RestoredAtMs
+	}
+	return 0
+}
+
+func (x *IncarnationStamp) GetSender() string {
+	if x != nil {
+		return x.Sender
+	}
+	return ""
+}
+
 // Error is the error of the GreptimeDB protocol.
 type Error struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -404,7 +477,7 @@ type Error struct {
 
 func (x *Error) Reset() {
 	*x = Error{}
-	mi := &file_metasrv_v1_header_proto_msgTypes[3]
+	mi := &file_metasrv_v1_header_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -416,7 +489,7 @@ func (x *Error) String() string {
 func (*Error) ProtoMessage() {}
 
 func (x *Error) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_header_proto_msgTypes[3]
+	mi := &file_metasrv_v1_header_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -429,7 +502,7 @@ func (x *Error) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Error.ProtoReflect.Descriptor instead.
 func (*Error) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_header_proto_rawDescGZIP(), []int{3}
+	return file_metasrv_v1_header_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Error) GetCode() int32 {
@@ -459,7 +532,7 @@ type Peer struct {
 
 func (x *Peer) Reset() {
 	*x = Peer{}
-	mi := &file_metasrv_v1_header_proto_msgTypes[4]
+	mi := &file_metasrv_v1_header_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -471,7 +544,7 @@ func (x *Peer) String() string {
 func (*Peer) ProtoMessage() {}
 
 func (x *Peer) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_header_proto_msgTypes[4]
+	mi := &file_metasrv_v1_header_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -484,7 +557,7 @@ func (x *Peer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Peer.ProtoReflect.Descriptor instead.
 func (*Peer) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_header_proto_rawDescGZIP(), []int{4}
+	return file_metasrv_v1_header_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Peer) GetId() uint64 {
@@ -520,7 +593,7 @@ type KeyValue struct {
 
 func (x *KeyValue) Reset() {
 	*x = KeyValue{}
-	mi := &file_metasrv_v1_header_proto_msgTypes[5]
+	mi := &file_metasrv_v1_header_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -532,7 +605,7 @@ func (x *KeyValue) String() string {
 func (*KeyValue) ProtoMessage() {}
 
 func (x *KeyValue) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_header_proto_msgTypes[5]
+	mi := &file_metasrv_v1_header_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -545,7 +618,7 @@ func (x *KeyValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyValue.ProtoReflect.Descriptor instead.
 func (*KeyValue) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_header_proto_rawDescGZIP(), []int{5}
+	return file_metasrv_v1_header_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *KeyValue) GetKey() []byte {
@@ -603,7 +676,7 @@ type RevisionInfo struct {
 
 func (x *RevisionInfo) Reset() {
 	*x = RevisionInfo{}
-	mi := &file_metasrv_v1_header_proto_msgTypes[6]
+	mi := &file_metasrv_v1_header_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -615,7 +688,7 @@ func (x *RevisionInfo) String() string {
 func (*RevisionInfo) ProtoMessage() {}
 
 func (x *RevisionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_header_proto_msgTypes[6]
+	mi := &file_metasrv_v1_header_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -628,7 +701,7 @@ func (x *RevisionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevisionInfo.ProtoReflect.Descriptor instead.
 func (*RevisionInfo) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_header_proto_rawDescGZIP(), []int{6}
+	return file_metasrv_v1_header_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RevisionInfo) GetRevision() uint64 {
@@ -650,7 +723,7 @@ type NotLeader struct {
 
 func (x *NotLeader) Reset() {
 	*x = NotLeader{}
-	mi := &file_metasrv_v1_header_proto_msgTypes[7]
+	mi := &file_metasrv_v1_header_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -662,7 +735,7 @@ func (x *NotLeader) String() string {
 func (*NotLeader) ProtoMessage() {}
 
 func (x *NotLeader) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_header_proto_msgTypes[7]
+	mi := &file_metasrv_v1_header_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -675,7 +748,7 @@ func (x *NotLeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotLeader.ProtoReflect.Descriptor instead.
 func (*NotLeader) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_header_proto_rawDescGZIP(), []int{7}
+	return file_metasrv_v1_header_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *NotLeader) GetLeader() *Member {
@@ -710,7 +783,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_metasrv_v1_header_proto_msgTypes[8]
+	mi := &file_metasrv_v1_header_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -722,7 +795,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_header_proto_msgTypes[8]
+	mi := &file_metasrv_v1_header_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -735,7 +808,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_header_proto_rawDescGZIP(), []int{8}
+	return file_metasrv_v1_header_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Member) GetId() string {
@@ -828,7 +901,14 @@ const file_metasrv_v1_header_proto_rawDesc = "" +
 	"\x16cluster_restored_at_ms\x18\x1b \x01(\x04R\x13clusterRestoredAtMs\x12\x1a\n" +
 	"\x06age_ms\x18\x16 \x01(\x04H\x00R\x05ageMs\x88\x01\x01\x12%\n" +
 	"\x0emembers_digest\x18\x1c \x01(\aR\rmembersDigestB\t\n" +
-	"\a_age_ms\"4\n" +
+	"\a_age_ms\"\x92\x01\n" +
+	"\x10IncarnationStamp\x12 \n" +
+	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x02 \x01(\x04R\n" +
+	"generation\x12$\n" +
+	"\x0erestored_at_ms\x18\x03 \x01(\x04R\frestoredAtMs\x12\x16\n" +
+	"\x06sender\x18\x04 \x01(\tR\x06sender\"4\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\x05R\x04code\x12\x17\n" +
 	"\aerr_msg\x18\x02 \x01(\tR\x06errMsg\"*\n" +
@@ -874,29 +954,30 @@ func file_metasrv_v1_header_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_v1_header_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_metasrv_v1_header_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_metasrv_v1_header_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_metasrv_v1_header_proto_goTypes = []any{
-	(ReadLevel)(0),         // 0: metasrv.v1.ReadLevel
-	(*RequestHeader)(nil),  // 1: metasrv.v1.RequestHeader
-	(*RequestId)(nil),      // 2: metasrv.v1.RequestId
-	(*ResponseHeader)(nil), // 3: metasrv.v1.ResponseHeader
-	(*Error)(nil),          // 4: metasrv.v1.Error
-	(*Peer)(nil),           // 5: metasrv.v1.Peer
-	(*KeyValue)(nil),       // 6: metasrv.v1.KeyValue
-	(*RevisionInfo)(nil),   // 7: metasrv.v1.RevisionInfo
-	(*NotLeader)(nil),      // 8: metasrv.v1.NotLeader
-	(*Member)(nil),         // 9: metasrv.v1.Member
+	(ReadLevel)(0),           // 0: metasrv.v1.ReadLevel
+	(*RequestHeader)(nil),    // 1: metasrv.v1.RequestHeader
+	(*RequestId)(nil),        // 2: metasrv.v1.RequestId
+	(*ResponseHeader)(nil),   // 3: metasrv.v1.ResponseHeader
+	(*IncarnationStamp)(nil), // 4: metasrv.v1.IncarnationStamp
+	(*Error)(nil),            // 5: metasrv.v1.Error
+	(*Peer)(nil),             // 6: metasrv.v1.Peer
+	(*KeyValue)(nil),         // 7: metasrv.v1.KeyValue
+	(*RevisionInfo)(nil),     // 8: metasrv.v1.RevisionInfo
+	(*NotLeader)(nil),        // 9: metasrv.v1.NotLeader
+	(*Member)(nil),           // 10: metasrv.v1.Member
 }
 var file_metasrv_v1_header_proto_depIdxs = []int32{
-	2, // 0: metasrv.v1.RequestHeader.request_id:type_name -> metasrv.v1.RequestId
-	0, // 1: metasrv.v1.RequestHeader.read_level:type_name -> metasrv.v1.ReadLevel
-	4, // 2: metasrv.v1.ResponseHeader.error:type_name -> metasrv.v1.Error
-	9, // 3: metasrv.v1.NotLeader.leader:type_name -> metasrv.v1.Member
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	2,  // 0: metasrv.v1.RequestHeader.request_id:type_name -> metasrv.v1.RequestId
+	0,  // 1: metasrv.v1.RequestHeader.read_level:type_name -> metasrv.v1.ReadLevel
+	5,  // 2: metasrv.v1.ResponseHeader.error:type_name -> metasrv.v1.Error
+	10, // 3: metasrv.v1.NotLeader.leader:type_name -> metasrv.v1.Member
+	4,  // [4:4] is the sub-list for method output_type
+	4,  // [4:4] is the sub-list for method input_type
+	4,  // [4:4] is the sub-list for extension type_name
+	4,  // [4:4] is the sub-list for extension extendee
+	0,  // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_header_proto_init() }
@@ -905,14 +986,14 @@ func file_metasrv_v1_header_proto_init() {
 		return
 	}
 	file_metasrv_v1_header_proto_msgTypes[2].OneofWrappers = []any{}
-	file_metasrv_v1_header_proto_msgTypes[5].OneofWrappers = []any{}
+	file_metasrv_v1_header_proto_msgTypes[6].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_header_proto_rawDesc), len(file_metasrv_v1_header_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   9,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -97,8 +97,11 @@ type HealthReport struct {
 	Copying bool `protobuf:"varint,7,opt,name=copying,proto3" json:"copying,omitempty"`
 	// Why the node can't write to its shared store, or read from it (human-readable).
 	SharedStoreError string `protobuf:"bytes,8,opt,name=shared_store_error,json=sharedStoreError,proto3" json:"shared_store_error,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Senders of another incarnation whose requests the node has refused in the last minute, and would
+	// still refuse. A sender without a stamp has only its address, if that is known. At most 64 count.
+	RefusedSenders []*IncarnationStamp `protobuf:"bytes,9,rep,name=refused_senders,json=refusedSenders,proto3" json:"refused_senders,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *HealthReport) Reset() {
@@ -185,6 +188,13 @@ func (x *HealthReport) GetSharedStoreError() string {
 		return x.SharedStoreError
 	}
 	return ""
+}
+
+func (x *HealthReport) GetRefusedSenders() []*IncarnationStamp {
+	if x != nil {
+		return x.RefusedSenders
+	}
+	return nil
 }
 
 // StorageFault describes storage calls that don't work.
@@ -471,7 +481,7 @@ var File_metasrv_v1_health_report_proto protoreflect.FileDescriptor
 const file_metasrv_v1_health_report_proto_rawDesc = "" +
 	"\n" +
 	"\x1emetasrv/v1/health_report.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\"\xd2\x02\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\"\x99\x03\n" +
 	"\fHealthReport\x12?\n" +
 	"\x0estorage_faults\x18\x01 \x03(\v2\x18.metasrv.v1.StorageFaultR\rstorageFaults\x12 \n" +
 	"\fsync_time_us\x18\x02 \x01(\x04R\n" +
@@ -483,7 +493,8 @@ const file_metasrv_v1_health_report_proto_rawDesc = "" +
 	"overloaded\x18\x06 \x01(\bR\n" +
 	"overloaded\x12\x18\n" +
 	"\acopying\x18\a \x01(\bR\acopying\x12,\n" +
-	"\x12shared_store_error\x18\b \x01(\tR\x10sharedStoreError\"\x81\x02\n" +
+	"\x12shared_store_error\x18\b \x01(\tR\x10sharedStoreError\x12E\n" +
+	"\x0frefused_senders\x18\t \x03(\v2\x1c.metasrv.v1.IncarnationStampR\x0erefusedSenders\"\x81\x02\n" +
 	"\fStorageFault\x121\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1d.metasrv.v1.StorageFault.KindR\x04kind\x12\x1b\n" +
 	"\tregion_id\x18\x02 \x01(\x04R\bregionId\x12\x1d\n" +
@@ -531,24 +542,26 @@ func file_metasrv_v1_health_report_proto_rawDescGZIP() []byte {
 var file_metasrv_v1_health_report_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
 var file_metasrv_v1_health_report_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_metasrv_v1_health_report_proto_goTypes = []any{
-	(StorageFault_Kind)(0),  // 0: metasrv.v1.StorageFault.Kind
-	(*HealthReport)(nil),    // 1: metasrv.v1.HealthReport
-	(*StorageFault)(nil),    // 2: metasrv.v1.StorageFault
-	(*UnreachablePeer)(nil), // 3: metasrv.v1.UnreachablePeer
-	(*HealthAdvice)(nil),    // 4: metasrv.v1.HealthAdvice
-	(*FailingRegion)(nil),   // 5: metasrv.v1.FailingRegion
-	(*Peer)(nil),            // 6: metasrv.v1.Peer
+	(StorageFault_Kind)(0),   // 0: metasrv.v1.StorageFault.Kind
+	(*HealthReport)(nil),     // 1: metasrv.v1.HealthReport
+	(*StorageFault)(nil),     // 2: metasrv.v1.StorageFault
+	(*UnreachablePeer)(nil),  // 3: metasrv.v1.UnreachablePeer
+	(*HealthAdvice)(nil),     // 4: metasrv.v1.HealthAdvice
+	(*FailingRegion)(nil),    // 5: metasrv.v1.FailingRegion
+	(*IncarnationStamp)(nil), // 6: metasrv.v1.IncarnationStamp
+	(*Peer)(nil),             // 7: metasrv.v1.Peer
 }
 var file_metasrv_v1_health_report_proto_depIdxs = []int32{
 	2, // 0: metasrv.v1.HealthReport.storage_faults:type_name -> metasrv.v1.StorageFault
 	3, // 1: metasrv.v1.HealthReport.unreachable_peers:type_name -> metasrv.v1.UnreachablePeer
-	0, // 2: metasrv.v1.StorageFault.kind:type_name -> metasrv.v1.StorageFault.Kind
-	6, // 3: metasrv.v1.HealthAdvice.ping_peers:type_name -> metasrv.v1.Peer
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	6, // 2: metasrv.v1.HealthReport.refused_senders:type_name -> metasrv.v1.IncarnationStamp
+	0, // 3: metasrv.v1.StorageFault.kind:type_name -> metasrv.v1.StorageFault.Kind
+	7, // 4: metasrv.v1.HealthAdvice.ping_peers:type_name -> metasrv.v1.Peer
+	5, // [5:5] is the sub-list for method output_type
+	5, // [5:5] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_health_report_proto_init() }

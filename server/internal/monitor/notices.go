@@ -52,6 +52,7 @@ func (m *Monitor) Notices(now time.Time) (notices []health.Problem) {
 		notices = slices.Concat(notices, blockedNotices(m.member.View(), t.Tracker), copyNotices(m.member.View(), t.Tracker))
 		notices = append(notices, dataVersionNotices(nodes)...)
 		notices = append(notices, tableBackupNotices(m.member.View(), now)...)
+		notices = append(notices, refusedSenderNotices(t.Tracker.Suspects().RefusedSenders(now), m.member.Status().Incarnation)...)
 		if nodes = slices.DeleteFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.Implausible == "" }); len(nodes) > 0 {
 			notices = append(notices, health.ImplausibleNodeStats(nodes[0].ID, nodes[0].Implausible, len(nodes)-1))
 		}

@@ -60,7 +60,7 @@ func createRegionRequest(route *client.TableRoute, request *datanodepb.CreateRep
 	config, table, own := request.GetConfig(), request.GetTable(), request.GetRoute().GetReplicaId()
 	region := &client.Region{ID: metasrv.RegionID(config.GetRegionId()), LeaderEpoch: config.GetLeaderEpoch()}
 	out := &tsdbpb.CreateRegionRequest{
-		Route: routeProto(route, region, client.Endpoint{ReplicaID: metasrv.ReplicaID(own)}),
+		Route: routeProto(route, region, client.Endpoint{ReplicaID: metasrv.ReplicaID(own)}, request.GetRoute().GetStamp()),
 		Role:  metasrvpb.ReplicaRole_REPLICA_ROLE_FOLLOWER, ConfVersion: config.GetConfVersion(), LeaderReplicaId: config.GetLeaderReplicaId(),
 		TableName: table.GetTableName(), Schema: table.GetSchema(), Table: table,
 	}
@@ -75,9 +75,9 @@ func createRegionRequest(route *client.TableRoute, request *datanodepb.CreateRep
 	return out
 }
 
-func routeProto(t *client.TableRoute, r *client.Region, e client.Endpoint) *tsdbpb.Route {
+func routeProto(t *client.TableRoute, r *client.Region, e client.Endpoint, stamp *metasrvpb.IncarnationStamp) *tsdbpb.Route {
 	return &tsdbpb.Route{
 		RegionId: uint64(r.ID), ReplicaId: uint64(e.ReplicaID), LeaderEpoch: r.LeaderEpoch, RouteVersion: t.Version,
-		SchemaVersion: tableschema.Version(t.Schema),
+		SchemaVersion: tableschema.Version(t.Schema), Stamp: stamp,
 	}
 }

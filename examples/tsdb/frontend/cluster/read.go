@@ -124,7 +124,7 @@ func (s *regionRead) readAnyReplica(ctx context.Context, route *client.TableRout
 	}
 	open := func(ctx context.Context, e client.Endpoint) (responses, error) {
 		request := proto.CloneOf(s.request)
-		request.Route = routeProto(route, task.Region, e)
+		request.Route = routeProto(route, task.Region, e, s.c.kit.IncarnationStamp())
 		r := &replicaRead{region: task.Region, replica: e, kit: s.c.kit}
 		return r, r.annotate(r.open(ctx, s.c, request))
 	}

@@ -298,7 +298,8 @@ func (w *tableWrite) send(ctx context.Context, g *client.WriteGroup, rows *tsdbp
 	}
 	ctx, done := w.c.cancelOnLeaderChange(ctx, g.Route, g.Region)
 	defer done()
-	request := &tsdbpb.WriteRequest{Route: routeProto(g.Route, g.Region, g.Endpoint), WriteId: id, EarlierWriteIds: w.earlierIDs, Rows: rows, Guard: w.in.Guard}
+	route := routeProto(g.Route, g.Region, g.Endpoint, w.c.kit.IncarnationStamp())
+	request := &tsdbpb.WriteRequest{Route: route, WriteId: id, EarlierWriteIds: w.earlierIDs, Rows: rows, Guard: w.in.Guard}
 	response, err := node.Write(ctx, request)
 	if status.Code(err) == codes.InvalidArgument {
 		if request.Rows = batch.Dense(rows); request.Rows != rows { // the datanode may be of an earlier release

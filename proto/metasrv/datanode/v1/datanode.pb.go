@@ -48,8 +48,10 @@ type Route struct {
 	// From a frontend: how many requests of this kind for the table it has refused by itself, because
 	// this node had throttled an earlier one. They count as demand.
 	UnsentRequests uint32 `protobuf:"varint,12,opt,name=unsent_requests,json=unsentRequests,proto3" json:"unsent_requests,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Absent if the cluster was never restored or recovered, and from releases up to 0.4.0.
+	Stamp         *v1.IncarnationStamp `protobuf:"bytes,13,opt,name=stamp,proto3" json:"stamp,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Route) Reset() {
@@ -164,6 +166,13 @@ func (x *Route) GetUnsentRequests() uint32 {
 		return x.UnsentRequests
 	}
 	return 0
+}
+
+func (x *Route) GetStamp() *v1.IncarnationStamp {
+	if x != nil {
+		return x.Stamp
+	}
+	return nil
 }
 
 // Ack is a follower's response to its region leader.
@@ -977,7 +986,7 @@ var File_metasrv_datanode_v1_datanode_proto protoreflect.FileDescriptor
 
 const file_metasrv_datanode_v1_datanode_proto_rawDesc = "" +
 	"\n" +
-	"\"metasrv/datanode/v1/datanode.proto\x12\x13metasrv.datanode.v1\x1a\x15metasrv/v1/fork.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x16metasrv/v1/table.proto\"\xe0\x03\n" +
+	"\"metasrv/datanode/v1/datanode.proto\x12\x13metasrv.datanode.v1\x1a\x15metasrv/v1/fork.proto\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x16metasrv/v1/table.proto\"\x94\x04\n" +
 	"\x05Route\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -993,7 +1002,8 @@ const file_metasrv_datanode_v1_datanode_proto_rawDesc = "" +
 	"\x11verified_sequence\x18\n" +
 	" \x01(\x04H\x01R\x10verifiedSequence\x88\x01\x01\x12\x18\n" +
 	"\aawaited\x18\v \x01(\bR\aawaited\x12'\n" +
-	"\x0funsent_requests\x18\f \x01(\rR\x0eunsentRequestsB\x0f\n" +
+	"\x0funsent_requests\x18\f \x01(\rR\x0eunsentRequests\x122\n" +
+	"\x05stamp\x18\r \x01(\v2\x1c.metasrv.v1.IncarnationStampR\x05stampB\x0f\n" +
 	"\r_log_sequenceB\x14\n" +
 	"\x12_verified_sequence\"\x8e\x01\n" +
 	"\x03Ack\x12\x1b\n" +
@@ -1083,36 +1093,38 @@ var file_metasrv_datanode_v1_datanode_proto_goTypes = []any{
 	(*Call)(nil),                  // 14: metasrv.datanode.v1.Call
 	(*v1.SetSchema)(nil),          // 15: metasrv.v1.SetSchema
 	(*v1.Fork)(nil),               // 16: metasrv.v1.Fork
-	(*v1.RegionConfig)(nil),       // 17: metasrv.v1.RegionConfig
-	(*v1.Table)(nil),              // 18: metasrv.v1.Table
+	(*v1.IncarnationStamp)(nil),   // 17: metasrv.v1.IncarnationStamp
+	(*v1.RegionConfig)(nil),       // 18: metasrv.v1.RegionConfig
+	(*v1.Table)(nil),              // 19: metasrv.v1.Table
 }
 var file_metasrv_datanode_v1_datanode_proto_depIdxs = []int32{
 	15, // 0: metasrv.datanode.v1.Route.schema:type_name -> metasrv.v1.SetSchema
 	16, // 1: metasrv.datanode.v1.Route.forks:type_name -> metasrv.v1.Fork
-	0,  // 2: metasrv.datanode.v1.CreateReplicaRequest.route:type_name -> metasrv.datanode.v1.Route
-	17, // 3: metasrv.datanode.v1.CreateReplicaRequest.config:type_name -> metasrv.v1.RegionConfig
-	18, // 4: metasrv.datanode.v1.CreateReplicaRequest.table:type_name -> metasrv.v1.Table
-	0,  // 5: metasrv.datanode.v1.WriteRequest.route:type_name -> metasrv.datanode.v1.Route
-	5,  // 6: metasrv.datanode.v1.WriteRequest.versioned:type_name -> metasrv.datanode.v1.VersionedWrite
-	0,  // 7: metasrv.datanode.v1.ReadRequest.route:type_name -> metasrv.datanode.v1.Route
-	0,  // 8: metasrv.datanode.v1.ScanRequest.route:type_name -> metasrv.datanode.v1.Route
-	12, // 9: metasrv.datanode.v1.ScanResponse.rows:type_name -> metasrv.datanode.v1.Row
-	14, // 10: metasrv.datanode.v1.Calls.calls:type_name -> metasrv.datanode.v1.Call
-	2,  // 11: metasrv.datanode.v1.Datanode.CreateReplica:input_type -> metasrv.datanode.v1.CreateReplicaRequest
-	4,  // 12: metasrv.datanode.v1.Datanode.Write:input_type -> metasrv.datanode.v1.WriteRequest
-	7,  // 13: metasrv.datanode.v1.Datanode.Read:input_type -> metasrv.datanode.v1.ReadRequest
-	10, // 14: metasrv.datanode.v1.Datanode.Scan:input_type -> metasrv.datanode.v1.ScanRequest
-	13, // 15: metasrv.datanode.v1.Datanode.WriteStream:input_type -> metasrv.datanode.v1.Calls
-	3,  // 16: metasrv.datanode.v1.Datanode.CreateReplica:output_type -> metasrv.datanode.v1.CreateReplicaResponse
-	6,  // 17: metasrv.datanode.v1.Datanode.Write:output_type -> metasrv.datanode.v1.WriteResponse
-	8,  // 18: metasrv.datanode.v1.Datanode.Read:output_type -> metasrv.datanode.v1.ReadResponse
-	11, // 19: metasrv.datanode.v1.Datanode.Scan:output_type -> metasrv.datanode.v1.ScanResponse
-	13, // 20: metasrv.datanode.v1.Datanode.WriteStream:output_type -> metasrv.datanode.v1.Calls
-	16, // [16:21] is the sub-list for method output_type
-	11, // [11:16] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	17, // 2: metasrv.datanode.v1.Route.stamp:type_name -> metasrv.v1.IncarnationStamp
+	0,  // 3: metasrv.datanode.v1.CreateReplicaRequest.route:type_name -> metasrv.datanode.v1.Route
+	18, // 4: metasrv.datanode.v1.CreateReplicaRequest.config:type_name -> metasrv.v1.RegionConfig
+	19, // 5: metasrv.datanode.v1.CreateReplicaRequest.table:type_name -> metasrv.v1.Table
+	0,  // 6: metasrv.datanode.v1.WriteRequest.route:type_name -> metasrv.datanode.v1.Route
+	5,  // 7: metasrv.datanode.v1.WriteRequest.versioned:type_name -> metasrv.datanode.v1.VersionedWrite
+	0,  // 8: metasrv.datanode.v1.ReadRequest.route:type_name -> metasrv.datanode.v1.Route
+	0,  // 9: metasrv.datanode.v1.ScanRequest.route:type_name -> metasrv.datanode.v1.Route
+	12, // 10: metasrv.datanode.v1.ScanResponse.rows:type_name -> metasrv.datanode.v1.Row
+	14, // 11: metasrv.datanode.v1.Calls.calls:type_name -> metasrv.datanode.v1.Call
+	2,  // 12: metasrv.datanode.v1.Datanode.CreateReplica:input_type -> metasrv.datanode.v1.CreateReplicaRequest
+	4,  // 13: metasrv.datanode.v1.Datanode.Write:input_type -> metasrv.datanode.v1.WriteRequest
+	7,  // 14: metasrv.datanode.v1.Datanode.Read:input_type -> metasrv.datanode.v1.ReadRequest
+	10, // 15: metasrv.datanode.v1.Datanode.Scan:input_type -> metasrv.datanode.v1.ScanRequest
+	13, // 16: metasrv.datanode.v1.Datanode.WriteStream:input_type -> metasrv.datanode.v1.Calls
+	3,  // 17: metasrv.datanode.v1.Datanode.CreateReplica:output_type -> metasrv.datanode.v1.CreateReplicaResponse
+	6,  // 18: metasrv.datanode.v1.Datanode.Write:output_type -> metasrv.datanode.v1.WriteResponse
+	8,  // 19: metasrv.datanode.v1.Datanode.Read:output_type -> metasrv.datanode.v1.ReadResponse
+	11, // 20: metasrv.datanode.v1.Datanode.Scan:output_type -> metasrv.datanode.v1.ScanResponse
+	13, // 21: metasrv.datanode.v1.Datanode.WriteStream:output_type -> metasrv.datanode.v1.Calls
+	17, // [17:22] is the sub-list for method output_type
+	12, // [12:17] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_datanode_v1_datanode_proto_init() }

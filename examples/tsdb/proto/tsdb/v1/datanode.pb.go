@@ -111,8 +111,10 @@ type Route struct {
 	Forks            []*v1.Fork `protobuf:"bytes,7,rep,name=forks,proto3" json:"forks,omitempty"`
 	VerifiedSequence *uint64    `protobuf:"varint,8,opt,name=verified_sequence,json=verifiedSequence,proto3,oneof" json:"verified_sequence,omitempty"`
 	Awaited          bool       `protobuf:"varint,9,opt,name=awaited,proto3" json:"awaited,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// As in metasrv.datanode.v1.Route. Releases up to 0.4.0 omit it.
+	Stamp         *v1.IncarnationStamp `protobuf:"bytes,10,opt,name=stamp,proto3" json:"stamp,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Route) Reset() {
@@ -206,6 +208,13 @@ func (x *Route) GetAwaited() bool {
 		return x.Awaited
 	}
 	return false
+}
+
+func (x *Route) GetStamp() *v1.IncarnationStamp {
+	if x != nil {
+		return x.Stamp
+	}
+	return nil
 }
 
 // ReplicaPeer is another replica of a region.
@@ -1776,7 +1785,7 @@ var File_tsdb_v1_datanode_proto protoreflect.FileDescriptor
 
 const file_tsdb_v1_datanode_proto_rawDesc = "" +
 	"\n" +
-	"\x16tsdb/v1/datanode.proto\x12\atsdb.v1\x1a\x15metasrv/v1/fork.proto\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x16metasrv/v1/table.proto\x1a\x13tsdb/v1/batch.proto\x1a\x17tsdb/v1/reduction.proto\"\xeb\x02\n" +
+	"\x16tsdb/v1/datanode.proto\x12\atsdb.v1\x1a\x15metasrv/v1/fork.proto\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x16metasrv/v1/table.proto\x1a\x13tsdb/v1/batch.proto\x1a\x17tsdb/v1/reduction.proto\"\x9f\x03\n" +
 	"\x05Route\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
@@ -1787,7 +1796,9 @@ const file_tsdb_v1_datanode_proto_rawDesc = "" +
 	"\x06schema\x18\x06 \x01(\v2\x15.metasrv.v1.SetSchemaR\x06schema\x12&\n" +
 	"\x05forks\x18\a \x03(\v2\x10.metasrv.v1.ForkR\x05forks\x120\n" +
 	"\x11verified_sequence\x18\b \x01(\x04H\x00R\x10verifiedSequence\x88\x01\x01\x12\x18\n" +
-	"\aawaited\x18\t \x01(\bR\aawaitedB\x14\n" +
+	"\aawaited\x18\t \x01(\bR\aawaited\x122\n" +
+	"\x05stamp\x18\n" +
+	" \x01(\v2\x1c.metasrv.v1.IncarnationStampR\x05stampB\x14\n" +
 	"\x12_verified_sequence\"R\n" +
 	"\vReplicaPeer\x12\x1d\n" +
 	"\n" +
@@ -1975,68 +1986,70 @@ var file_tsdb_v1_datanode_proto_goTypes = []any{
 	(*ReplicaStatus)(nil),        // 24: tsdb.v1.ReplicaStatus
 	(*v1.SetSchema)(nil),         // 25: metasrv.v1.SetSchema
 	(*v1.Fork)(nil),              // 26: metasrv.v1.Fork
-	(*v1.Peer)(nil),              // 27: metasrv.v1.Peer
-	(v1.ReplicaRole)(0),          // 28: metasrv.v1.ReplicaRole
-	(*v1.TableName)(nil),         // 29: metasrv.v1.TableName
-	(*v1.TableSchema)(nil),       // 30: metasrv.v1.TableSchema
-	(*v1.Table)(nil),             // 31: metasrv.v1.Table
-	(*RowBatch)(nil),             // 32: tsdb.v1.RowBatch
-	(*v1.Value)(nil),             // 33: metasrv.v1.Value
-	(*Reduction)(nil),            // 34: tsdb.v1.Reduction
+	(*v1.IncarnationStamp)(nil),  // 27: metasrv.v1.IncarnationStamp
+	(*v1.Peer)(nil),              // 28: metasrv.v1.Peer
+	(v1.ReplicaRole)(0),          // 29: metasrv.v1.ReplicaRole
+	(*v1.TableName)(nil),         // 30: metasrv.v1.TableName
+	(*v1.TableSchema)(nil),       // 31: metasrv.v1.TableSchema
+	(*v1.Table)(nil),             // 32: metasrv.v1.Table
+	(*RowBatch)(nil),             // 33: tsdb.v1.RowBatch
+	(*v1.Value)(nil),             // 34: metasrv.v1.Value
+	(*Reduction)(nil),            // 35: tsdb.v1.Reduction
 }
 var file_tsdb_v1_datanode_proto_depIdxs = []int32{
 	25, // 0: tsdb.v1.Route.schema:type_name -> metasrv.v1.SetSchema
 	26, // 1: tsdb.v1.Route.forks:type_name -> metasrv.v1.Fork
-	27, // 2: tsdb.v1.ReplicaPeer.peer:type_name -> metasrv.v1.Peer
-	1,  // 3: tsdb.v1.CreateRegionRequest.route:type_name -> tsdb.v1.Route
-	28, // 4: tsdb.v1.CreateRegionRequest.role:type_name -> metasrv.v1.ReplicaRole
-	29, // 5: tsdb.v1.CreateRegionRequest.table_name:type_name -> metasrv.v1.TableName
-	30, // 6: tsdb.v1.CreateRegionRequest.schema:type_name -> metasrv.v1.TableSchema
-	2,  // 7: tsdb.v1.CreateRegionRequest.peers:type_name -> tsdb.v1.ReplicaPeer
-	31, // 8: tsdb.v1.CreateRegionRequest.table:type_name -> metasrv.v1.Table
-	1,  // 9: tsdb.v1.WriteRequest.route:type_name -> tsdb.v1.Route
-	32, // 10: tsdb.v1.WriteRequest.rows:type_name -> tsdb.v1.RowBatch
-	8,  // 11: tsdb.v1.WriteRequest.guard:type_name -> tsdb.v1.WriteGuard
-	32, // 12: tsdb.v1.LogRecord.rows:type_name -> tsdb.v1.RowBatch
-	1,  // 13: tsdb.v1.ReplicateRequest.route:type_name -> tsdb.v1.Route
-	11, // 14: tsdb.v1.ReplicateRequest.records:type_name -> tsdb.v1.LogRecord
-	10, // 15: tsdb.v1.ReplicateRequest.previous:type_name -> tsdb.v1.Position
-	10, // 16: tsdb.v1.ReplicateResponse.hint:type_name -> tsdb.v1.Position
-	10, // 17: tsdb.v1.ReplicateResponse.end:type_name -> tsdb.v1.Position
-	1,  // 18: tsdb.v1.InstallRequest.route:type_name -> tsdb.v1.Route
-	10, // 19: tsdb.v1.InstallResponse.end:type_name -> tsdb.v1.Position
-	0,  // 20: tsdb.v1.Filter.comparison:type_name -> tsdb.v1.Comparison
-	33, // 21: tsdb.v1.Filter.values:type_name -> metasrv.v1.Value
-	1,  // 22: tsdb.v1.QueryRequest.route:type_name -> tsdb.v1.Route
-	16, // 23: tsdb.v1.QueryRequest.filters:type_name -> tsdb.v1.Filter
-	17, // 24: tsdb.v1.QueryRequest.order:type_name -> tsdb.v1.Order
-	34, // 25: tsdb.v1.QueryRequest.reduction:type_name -> tsdb.v1.Reduction
-	32, // 26: tsdb.v1.QueryResponse.rows:type_name -> tsdb.v1.RowBatch
-	1,  // 27: tsdb.v1.ConfirmRequest.route:type_name -> tsdb.v1.Route
-	24, // 28: tsdb.v1.StatusResponse.replicas:type_name -> tsdb.v1.ReplicaStatus
-	28, // 29: tsdb.v1.ReplicaStatus.role:type_name -> metasrv.v1.ReplicaRole
-	29, // 30: tsdb.v1.ReplicaStatus.table_name:type_name -> metasrv.v1.TableName
-	3,  // 31: tsdb.v1.Datanode.CreateRegion:input_type -> tsdb.v1.CreateRegionRequest
-	5,  // 32: tsdb.v1.Datanode.DropRegion:input_type -> tsdb.v1.DropRegionRequest
-	7,  // 33: tsdb.v1.Datanode.Write:input_type -> tsdb.v1.WriteRequest
-	12, // 34: tsdb.v1.Datanode.Replicate:input_type -> tsdb.v1.ReplicateRequest
-	14, // 35: tsdb.v1.Datanode.Install:input_type -> tsdb.v1.InstallRequest
-	18, // 36: tsdb.v1.Datanode.Query:input_type -> tsdb.v1.QueryRequest
-	20, // 37: tsdb.v1.Datanode.Confirm:input_type -> tsdb.v1.ConfirmRequest
-	22, // 38: tsdb.v1.Datanode.Status:input_type -> tsdb.v1.StatusRequest
-	4,  // 39: tsdb.v1.Datanode.CreateRegion:output_type -> tsdb.v1.CreateRegionResponse
-	6,  // 40: tsdb.v1.Datanode.DropRegion:output_type -> tsdb.v1.DropRegionResponse
-	9,  // 41: tsdb.v1.Datanode.Write:output_type -> tsdb.v1.WriteResponse
-	13, // 42: tsdb.v1.Datanode.Replicate:output_type -> tsdb.v1.ReplicateResponse
-	15, // 43: tsdb.v1.Datanode.Install:output_type -> tsdb.v1.InstallResponse
-	19, // 44: tsdb.v1.Datanode.Query:output_type -> tsdb.v1.QueryResponse
-	21, // 45: tsdb.v1.Datanode.Confirm:output_type -> tsdb.v1.ConfirmResponse
-	23, // 46: tsdb.v1.Datanode.Status:output_type -> tsdb.v1.StatusResponse
-	39, // [39:47] is the sub-list for method output_type
-	31, // [31:39] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	27, // 2: tsdb.v1.Route.stamp:type_name -> metasrv.v1.IncarnationStamp
+	28, // 3: tsdb.v1.ReplicaPeer.peer:type_name -> metasrv.v1.Peer
+	1,  // 4: tsdb.v1.CreateRegionRequest.route:type_name -> tsdb.v1.Route
+	29, // 5: tsdb.v1.CreateRegionRequest.role:type_name -> metasrv.v1.ReplicaRole
+	30, // 6: tsdb.v1.CreateRegionRequest.table_name:type_name -> metasrv.v1.TableName
+	31, // 7: tsdb.v1.CreateRegionRequest.schema:type_name -> metasrv.v1.TableSchema
+	2,  // 8: tsdb.v1.CreateRegionRequest.peers:type_name -> tsdb.v1.ReplicaPeer
+	32, // 9: tsdb.v1.CreateRegionRequest.table:type_name -> metasrv.v1.Table
+	1,  // 10: tsdb.v1.WriteRequest.route:type_name -> tsdb.v1.Route
+	33, // 11: tsdb.v1.WriteRequest.rows:type_name -> tsdb.v1.RowBatch
+	8,  // 12: tsdb.v1.WriteRequest.guard:type_name -> tsdb.v1.WriteGuard
+	33, // 13: tsdb.v1.LogRecord.rows:type_name -> tsdb.v1.RowBatch
+	1,  // 14: tsdb.v1.ReplicateRequest.route:type_name -> tsdb.v1.Route
+	11, // 15: tsdb.v1.ReplicateRequest.records:type_name -> tsdb.v1.LogRecord
+	10, // 16: tsdb.v1.ReplicateRequest.previous:type_name -> tsdb.v1.Position
+	10, // 17: tsdb.v1.ReplicateResponse.hint:type_name -> tsdb.v1.Position
+	10, // 18: tsdb.v1.ReplicateResponse.end:type_name -> tsdb.v1.Position
+	1,  // 19: tsdb.v1.InstallRequest.route:type_name -> tsdb.v1.Route
+	10, // 20: tsdb.v1.InstallResponse.end:type_name -> tsdb.v1.Position
+	0,  // 21: tsdb.v1.Filter.comparison:type_name -> tsdb.v1.Comparison
+	34, // 22: tsdb.v1.Filter.values:type_name -> metasrv.v1.Value
+	1,  // 23: tsdb.v1.QueryRequest.route:type_name -> tsdb.v1.Route
+	16, // 24: tsdb.v1.QueryRequest.filters:type_name -> tsdb.v1.Filter
+	17, // 25: tsdb.v1.QueryRequest.order:type_name -> tsdb.v1.Order
+	35, // 26: tsdb.v1.QueryRequest.reduction:type_name -> tsdb.v1.Reduction
+	33, // 27: tsdb.v1.QueryResponse.rows:type_name -> tsdb.v1.RowBatch
+	1,  // 28: tsdb.v1.ConfirmRequest.route:type_name -> tsdb.v1.Route
+	24, // 29: tsdb.v1.StatusResponse.replicas:type_name -> tsdb.v1.ReplicaStatus
+	29, // 30: tsdb.v1.ReplicaStatus.role:type_name -> metasrv.v1.ReplicaRole
+	30, // 31: tsdb.v1.ReplicaStatus.table_name:type_name -> metasrv.v1.TableName
+	3,  // 32: tsdb.v1.Datanode.CreateRegion:input_type -> tsdb.v1.CreateRegionRequest
+	5,  // 33: tsdb.v1.Datanode.DropRegion:input_type -> tsdb.v1.DropRegionRequest
+	7,  // 34: tsdb.v1.Datanode.Write:input_type -> tsdb.v1.WriteRequest
+	12, // 35: tsdb.v1.Datanode.Replicate:input_type -> tsdb.v1.ReplicateRequest
+	14, // 36: tsdb.v1.Datanode.Install:input_type -> tsdb.v1.InstallRequest
+	18, // 37: tsdb.v1.Datanode.Query:input_type -> tsdb.v1.QueryRequest
+	20, // 38: tsdb.v1.Datanode.Confirm:input_type -> tsdb.v1.ConfirmRequest
+	22, // 39: tsdb.v1.Datanode.Status:input_type -> tsdb.v1.StatusRequest
+	4,  // 40: tsdb.v1.Datanode.CreateRegion:output_type -> tsdb.v1.CreateRegionResponse
+	6,  // 41: tsdb.v1.Datanode.DropRegion:output_type -> tsdb.v1.DropRegionResponse
+	9,  // 42: tsdb.v1.Datanode.Write:output_type -> tsdb.v1.WriteResponse
+	13, // 43: tsdb.v1.Datanode.Replicate:output_type -> tsdb.v1.ReplicateResponse
+	15, // 44: tsdb.v1.Datanode.Install:output_type -> tsdb.v1.InstallResponse
+	19, // 45: tsdb.v1.Datanode.Query:output_type -> tsdb.v1.QueryResponse
+	21, // 46: tsdb.v1.Datanode.Confirm:output_type -> tsdb.v1.ConfirmResponse
+	23, // 47: tsdb.v1.Datanode.Status:output_type -> tsdb.v1.StatusResponse
+	40, // [40:48] is the sub-list for method output_type
+	32, // [32:40] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_tsdb_v1_datanode_proto_init() }
