@@ -196,8 +196,12 @@ func (c *Config) offlineMember() offline.Member {
 // it stores warnings for the operator in *warnings.
 func (c *Config) offlineMemberForRestore(warnings *[]string) (offline.Member, error) {
 	o := c.offlineMember()
+	plain := c.Network
+	if plain == nil {
+		plain = peernet.TCP{}
+	}
 	var err error
-	if o.Network, err = c.peerNetwork(peernet.TCP{}); err != nil {
+	if o.Network, err = c.peerNetwork(plain); err != nil {
 		return o, err
 	}
 	o.Adopters = append(RestoreHooks(c.LongestLease), func(tx state.Tx) error {
