@@ -19,6 +19,18 @@ func (t *HeartbeatTask) IncarnationStamp() *metasrvpb.IncarnationStamp {
 	return t.client.IncarnationStamp(t.sender)
 }
 
+// belongsToRehearsal returns HeartbeatRequest.rehearsal. For a node with a shared store only the
+// store counts, because a rehearsal on the original's store would lock the original out.
+func (t *HeartbeatTask) belongsToRehearsal() *bool {
+	if t.cfg.NodeInfo.GetSharedStoreId() != 0 {
+		return new(t.cfg.RehearsalStore)
+	}
+	if known := t.client.identities.current.Load(); known != nil {
+		return new(known.rehearsal)
+	}
+	return nil
+}
+
 // expectedClusterID returns the cluster that heartbeats name. The client may know its cluster
 // before the first heartbeat, and the node must not register in another one.
 func (t *HeartbeatTask) expectedClusterID() uint64 {

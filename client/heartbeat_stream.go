@@ -223,6 +223,7 @@ func (s *heartbeatStream) sendHeartbeat(ctx context.Context) error {
 	}
 	if s.sequence == 1 {
 		request.Node, request.Describes = t.cfg.NodeInfo, t.cfg.Describe != nil
+		request.Rehearsal = t.belongsToRehearsal()
 	}
 	if t.cfg.StorageIncarnation != nil {
 		request.StorageIncarnation = new(t.cfg.StorageIncarnation())

@@ -68,6 +68,10 @@ type HeartbeatConfig struct {
 	// A frontend doesn't wait if the other cluster is a restored one. It has then probably joined
 	// the empty cluster that the restore has replaced, and must restart.
 	AwaitOwnCluster bool
+	// RehearsalStore declares that the node's shared store is a copy for a rehearsal of a restore.
+	// A rehearsal refuses all other nodes with a shared store, and any other cluster refuses this
+	// node.
+	RehearsalStore bool
 	// NodeInfo describes the node at its registration. If registration_nonce is 0, the task sets a
 	// random number.
 	NodeInfo *metasrvpb.NodeInfo

@@ -21,6 +21,8 @@ type clusterIdentity struct {
 	generation uint64
 	// restoredAt is the wall time at which the incarnation began, or 0 if it is unknown.
 	restoredAt uint64
+	// rehearsal is true for a copy beside the original cluster, which replaces no incarnation.
+	rehearsal bool
 }
 
 // compare returns -1 if i is an older incarnation than the given one, 1 if it is newer, and 0 if
@@ -30,7 +32,7 @@ func (i clusterIdentity) compare(known clusterIdentity) int {
 }
 
 func (i clusterIdentity) stamp(sender string) *metasrvpb.IncarnationStamp {
-	return &metasrvpb.IncarnationStamp{Incarnation: i.incarnation, Generation: i.generation, RestoredAtMs: i.restoredAt, Sender: sender}
+	return &metasrvpb.IncarnationStamp{Incarnation: i.incarnation, Generation: i.generation, RestoredAtMs: i.restoredAt, Rehearsal: i.rehearsal, Sender: sender}
 }
 
 // clusterIdentityTracker detects a cluster restore or recovery (a new incarnation) from response
@@ -80,7 +82,7 @@ func (l *clusterIdentityTracker) checkSameIncarnation(member string, h *metasrvp
 }
 
 func identityOf(h *metasrvpb.ResponseHeader) clusterIdentity {
-	return clusterIdentity{h.GetClusterId(), h.GetClusterIncarnation(), h.GetClusterGeneration(), h.GetClusterRestoredAtMs()}
+	return clusterIdentity{h.GetClusterId(), h.GetClusterIncarnation(), h.GetClusterGeneration(), h.GetClusterRestoredAtMs(), h.GetClusterRehearsal()}
 }
 
 func (l *clusterIdentityTracker) adoptIfNewer(member string, now clusterIdentity) error {
@@ -97,6 +99,9 @@ func (l *clusterIdentityTracker) adoptIfNewer(member string, now clusterIdentity
 		return nil
 	case known.cluster != now.cluster:
 		return errOtherCluster(member, now.cluster, known.cluster)
+	case now.rehearsal != known.rehearsal:
+		return status.Errorf(codes.Unavailable, "metasrv at %s is ignored, because this client can't change between cluster %d and a rehearsal of its restore",
+			member, now.cluster)
 	case now.compare(*known) < 0:
 		return status.Errorf(codes.Unavailable, "metasrv at %s still runs incarnation %016x of cluster %d, which was restored or recovered since. Its responses are ignored",
 			member, now.incarnation, now.cluster)

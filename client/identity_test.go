@@ -55,7 +55,7 @@ func startIdentityMember(t *testing.T, l clusterIdentity) *identityMember {
 // refused, even if the client had a session. The next write is executed in a session of the new
 // incarnation.
 func TestWritesOfAnEarlierIncarnationAreRefused(t *testing.T) {
-	for name, l := range map[string]clusterIdentity{"the first incarnation": {cluster: 11}, "a later incarnation": {11, 77, 1, 0}} {
+	for name, l := range map[string]clusterIdentity{"the first incarnation": {cluster: 11}, "a later incarnation": {11, 77, 1, 0, false}} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
 				m := startIdentityMember(t, l)
@@ -63,7 +63,7 @@ func TestWritesOfAnEarlierIncarnationAreRefused(t *testing.T) {
 				if _, err := put(t.Context(), c, "a"); err != nil {
 					t.Fatal(err)
 				}
-				m.identity.Store(&clusterIdentity{11, 99, l.generation + 1, 0})
+				m.identity.Store(&clusterIdentity{11, 99, l.generation + 1, 0, false})
 				_, err := put(t.Context(), c, "a")
 				wantIs(t, err, metasrv.ErrClusterMismatch)
 				if n := m.executed.Load(); n != 1 {
@@ -83,7 +83,7 @@ func TestWritesOfAnEarlierIncarnationAreRefused(t *testing.T) {
 // The client ignores responses from members in an earlier incarnation, and asks another member.
 func TestResponsesOfAnEarlierIncarnationAreNotUsed(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		outdated, current := startIdentityMember(t, clusterIdentity{11, 77, 1, 0}), startIdentityMember(t, clusterIdentity{11, 99, 2, 0})
+		outdated, current := startIdentityMember(t, clusterIdentity{11, 77, 1, 0, false}), startIdentityMember(t, clusterIdentity{11, 99, 2, 0, false})
 		c := dial(t, nil, current.addr, outdated.addr)
 		if err := rangeAll(t.Context(), c); err != nil {
 			t.Fatal(err)
@@ -112,15 +112,15 @@ func TestResponsesOfAnEarlierIncarnationAreNotUsed(t *testing.T) {
 // client follows the restore that was made last.
 func TestLatestRestoreIsFollowed(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		m := startIdentityMember(t, clusterIdentity{11, 97, 2, 1000})
+		m := startIdentityMember(t, clusterIdentity{11, 97, 2, 1000, false})
 		c := dial(t, nil, m.addr)
-		for i, next := range []clusterIdentity{{11, 97, 2, 1000}, {11, 98, 2, 2000}, {11, 99, 1, 3000}} {
+		for i, next := range []clusterIdentity{{11, 97, 2, 1000, false}, {11, 98, 2, 2000, false}, {11, 99, 1, 3000, false}} {
 			m.identity.Store(&next)
 			if err := rangeAll(t.Context(), c); err != nil || c.restoreCount() != uint64(i) {
 				t.Errorf("%+v: %v, %d changes of incarnation", next, err, c.restoreCount())
 			}
 		}
-		m.identity.Store(&clusterIdentity{11, 98, 2, 2000})
+		m.identity.Store(&clusterIdentity{11, 98, 2, 2000, false})
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 		defer cancel()
 		if err := rangeAll(ctx, c); err == nil || !strings.Contains(err.Error(), "which was restored or recovered since") {
@@ -135,12 +135,12 @@ func TestClustersAreNotMixed(t *testing.T) {
 		other clusterIdentity
 		want  string
 	}{
-		"twin":    {clusterIdentity{11, 98, 2, 0}, "restored or recovered twice"},
-		"another": {clusterIdentity{12, 99, 2, 0}, "belongs to cluster 12, not to cluster 11"},
+		"twin":    {clusterIdentity{11, 98, 2, 0, false}, "restored or recovered twice"},
+		"another": {clusterIdentity{12, 99, 2, 0, false}, "belongs to cluster 12, not to cluster 11"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
-				m := startIdentityMember(t, clusterIdentity{11, 99, 2, 0})
+				m := startIdentityMember(t, clusterIdentity{11, 99, 2, 0, false})
 				c := dial(t, nil, m.addr)
 				if err := rangeAll(t.Context(), c); err != nil {
 					t.Fatal(err)
@@ -201,7 +201,7 @@ func TestHeartbeatsIgnoreAnEarlierIncarnation(t *testing.T) {
 		if task.Incarnation() != 0 || done.Load() != 0 {
 			t.Errorf("registered as %d, %d instructions done for a metasrv leader of the past", task.Incarnation(), done.Load())
 		}
-		f.set(func() { f.identity = clusterIdentity{11, 99, 1, 0} })
+		f.set(func() { f.identity = clusterIdentity{11, 99, 1, 0, false} })
 		eventually(t, "the node is registered in the new incarnation", func() bool { return task.Incarnation() == 5 && done.Load() > 0 })
 	})
 }

@@ -59,6 +59,10 @@ func NodeByName(v state.View, role metasrvpb.NodeRole, name string) (metasrv.Nod
 // have seen. It also advances the node ids that metasrv assigns.
 func RestoreHook(tx state.Tx) error { return registry.RestoreHook(tx) }
 
+// RehearsalHook replaces the addresses of all nodes by names that never resolve. The addresses
+// belong to the original cluster, and the nodes of a rehearsal register their own.
+func RehearsalHook(tx state.Tx) error { return registry.RehearsalHook(tx) }
+
 // EarlierStorages returns the UUIDs of the node's previous data folders that metasrv would still
 // recognize, oldest first.
 func EarlierStorages(record *storagepb.NodeRecord) []string { return registry.EarlierStorages(record) }

@@ -14,6 +14,7 @@ import (
 	"github.com/metasrv/metasrv/heartbeat/internal/registry"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
@@ -25,6 +26,12 @@ func (s *Session) register(ctx context.Context, arrived time.Time, req *metasrvp
 		return err
 	}
 	view, reported := s.cfg.Viewer.View(), cmd.Info
+	if s.stream == nil {
+		if err := checkRehearsal(view, req); err != nil {
+			s.cfg.Tracker.warnings.warn(s.log, "a node was refused", slog.String("error", err.Error()))
+			return err
+		}
+	}
 	if err := s.checkSharedStore(view, cmd, arrived); err != nil {
 		return err
 	}
@@ -52,6 +59,25 @@ func (s *Session) register(ctx context.Context, arrived time.Time, req *metasrvp
 	s.peer, s.info, s.reportedInfo = cmd.Peer, cmd.Info, reported
 	s.record, s.encodedRecord = record, state.Encode(record)
 	s.claimAddress()
+	return nil
+}
+
+// checkRehearsal keeps the nodes of a rehearsal and of the original cluster apart. Its errors are
+// temporary, because the node's other endpoints may lead to the right cluster.
+func checkRehearsal(view state.View, req *metasrvpb.HeartbeatRequest) error {
+	id := req.GetPeer().GetId()
+	switch rehearsal := machine.IsRehearsal(view); {
+	case rehearsal == req.GetRehearsal():
+		return nil
+	case !rehearsal:
+		return metasrv.ErrNotReady.With("node %d or its shared store belongs to a rehearsal of a restore, but this cluster is no rehearsal. "+
+			"Check the node's endpoints", id)
+	case req.GetNode().GetSharedStoreId() != 0:
+		return metasrv.ErrNotReady.With("this cluster is a rehearsal of a restore, so node %d needs a copy of its shared store. "+
+			`Write the word "rehearsal" into the object store-location of the copy, and start the node again`, id)
+	case req.Rehearsal != nil:
+		return metasrv.ErrNotReady.With("this cluster is a rehearsal of a restore, but node %d belongs to the original cluster. Check the node's endpoints", id)
+	}
 	return nil
 }
 

@@ -16,6 +16,11 @@ const awaitJoinCommand = "metactl status --wait 10m"
 
 // tryJoinPeers joins the cluster of the given peers, which all belong to a cluster.
 func (a *autoStarter) tryJoinPeers(ctx context.Context, peers []peerPoll) (joinWait, error) {
+	rehearsalAddr := peers[0].addr
+	peers = slices.DeleteFunc(peers, func(p peerPoll) bool { return p.info.GetRehearsal() })
+	if len(peers) == 0 {
+		return joinWait{reason: fmt.Sprintf("a cluster. The member at %s belongs to a rehearsal of a restore, which no member joins by itself", rehearsalAddr)}, nil
+	}
 	first := peers[0]
 	peers = slices.DeleteFunc(peers, func(p peerPoll) bool { return a.cfg.isUnexpectedCluster(p.info.GetClusterId()) })
 	if len(peers) == 0 {

@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"os"
 	"path/filepath"
 
@@ -24,11 +25,18 @@ func StoredMemberID(dir string) string {
 	return f.MemberID
 }
 
-// checkIdentity returns an error if the folder belongs to an unexpected cluster. With ClusterAuto,
-// it stores the member's id, which the configuration lacks.
+// checkIdentity returns an error if the folder belongs to an unexpected cluster, or to a rehearsal
+// that advertises an address of the original. With ClusterAuto, it stores the member's id, which
+// the configuration lacks.
 func (st *storage) checkIdentity() error {
 	if found := cmp.Or(machine.ClusterID(&st.fsm.Applied), st.file.ClusterID); st.cfg.isUnexpectedCluster(found) {
 		return &UnexpectedClusterError{Found: found, Expected: st.cfg.ExpectedClusterID}
+	}
+	for _, addr := range machine.OriginalAddrs(&st.fsm.Applied) {
+		if addr == st.cfg.Member.GetRaftAddr() || addr == st.cfg.Member.GetGrpcAddr() {
+			return fmt.Errorf("the data belongs to a rehearsal, but the member advertises %s, an address of the original cluster. "+
+				"Give it its own --grpc-addr and --raft-addr, and check --advertise-grpc-addr and --advertise-raft-addr", addr)
+		}
 	}
 	if st.cfg.InitialClusterState != ClusterAuto || st.file.MemberID != "" {
 		return nil

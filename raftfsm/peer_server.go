@@ -124,7 +124,7 @@ func (n *Node) handleJoin(ctx context.Context, r *peerpb.JoinRequest) *peerpb.Jo
 		response.Standing = peerpb.Standing_STANDING_REMOVED
 	case published, found && server.Suffrage != raft.Nonvoter:
 		response.Standing = peerpb.Standing_STANDING_DATA_LOST
-	case !found && r.GetAuto() != nil && n.cfg.InitialClusterState == ClusterAuto:
+	case !found && r.GetAuto() != nil && n.cfg.InitialClusterState == ClusterAuto && !machine.IsRehearsal(view):
 		response.Standing = peerpb.Standing_STANDING_ADDED
 		if wait := n.members.admit(ctx, r, n.cfg.initialAddrs()); wait.reason != "" {
 			response.Standing, response.WaitsFor, response.Command = peerpb.Standing_STANDING_STRANGER, wait.reason, wait.command
@@ -150,7 +150,10 @@ func (n *Node) handleClusterInfoRequest(r *peerpb.HistoryRequest) *peerpb.Histor
 	n.fsm.Applied.Peek(func(v state.View) {
 		_, response.Known = machine.Member(v, r.GetMemberId())
 		_, response.Removed = machine.RemovedMember(v, r.GetMemberId())
-		response.Generation = machine.Cluster(v).GetGeneration()
+		response.Rehearsal = machine.IsRehearsal(v)
+		if !response.Rehearsal {
+			response.Generation = machine.Cluster(v).GetGeneration()
+		}
 		response.AppliedIndex = n.fsm.Applied.Index()
 		applied, _ := n.fsm.Applied.Configuration()
 		configuration = n.overrides.current().applyTo(applied)

@@ -40,6 +40,8 @@ type Status struct {
 	// RestoredAtMs is the time of the last restore or recovery in Unix milliseconds, or 0. See
 	// state.RestoredAt.
 	RestoredAtMs uint64
+	// Rehearsal is true if the cluster was restored as a copy beside the original.
+	Rehearsal bool
 	// Quarantined is true after a restore or recovery, until an operator confirms the state.
 	Quarantined bool
 	// Waiting describes what a new member is waiting for to bootstrap or join. Otherwise it is
@@ -116,6 +118,7 @@ func (n *Node) Status() Status {
 	cluster := machine.Cluster(&n.fsm.Applied)
 	s.Incarnation, s.Generation, s.Quarantined = cluster.GetIncarnation(), cluster.GetGeneration(), cluster.GetQuarantine() != nil
 	s.RestoredAtMs = state.RestoredAt(&n.fsm.Applied)
+	s.Rehearsal = machine.IsRehearsal(&n.fsm.Applied)
 	s.ClaimedBy, s.Conflict = n.handshake.foreignClusterWarning(), n.Conflict()
 	s.Process, s.Twin, s.LeaderPriority = n.duplicates.processID, n.duplicates.duplicateAddr(), n.steering.leaderPriority()
 	s.MissingVoters = missingVoterCount(machine.MemberPlan(&n.fsm.Applied), n.group.configuration())

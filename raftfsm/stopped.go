@@ -44,6 +44,8 @@ type SavedState struct {
 // StateSummary summarizes the state that a restore or a recovery starts from.
 type StateSummary struct {
 	ClusterID, Generation uint64
+	// Rehearsal is true if the state comes from a rehearsal of a restore.
+	Rehearsal bool
 	// Index, Term and Revision identify the last entry that the state includes.
 	Index, Term, Revision uint64
 	// Keys is the number of keys in the state.
@@ -80,7 +82,7 @@ func EmptyState(clusterID uint64) *SavedState {
 }
 
 // Create restores a saved state as a new single-member cluster. The data folder must be absent or
-// empty. The caller sets Origin, KeepIDs and Adopters in opts.
+// empty. The caller sets Origin, KeepIDs, Adopters and Rehearsal in opts.
 func (o StoppedMember) Create(from *SavedState, opts machine.RestoreOptions) error {
 	if err := o.CheckEmpty(); err != nil {
 		return err
@@ -234,7 +236,7 @@ func (st *storage) replayEntry(index uint64, entry *raft.Log) error {
 func summarizeState(a *checkpoint.State) StateSummary {
 	pos, cluster := a.View.Position(), machine.Cluster(a.View)
 	found := StateSummary{
-		ClusterID: cluster.GetClusterId(), Generation: cluster.GetGeneration(),
+		ClusterID: cluster.GetClusterId(), Generation: cluster.GetGeneration(), Rehearsal: machine.IsRehearsal(a.View),
 		Index: pos.Index, Term: pos.Term, Revision: pos.Revision, Keys: a.View.Len(),
 	}
 	for _, s := range a.Configuration.Servers {

@@ -40,6 +40,9 @@ type Config struct {
 	// LongestLease is the longest region lease duration configured since the backup was taken, or 0
 	// if the duration was never increased. Only restores and recoveries use it.
 	LongestLease time.Duration
+	// Rehearsal makes Restore and RestoreFrom create a copy that is safe beside the original
+	// cluster. The state keeps that mark, so Start doesn't need the field.
+	Rehearsal bool
 
 	// GRPCAddr, RaftAddr and HTTPAddr are the addresses to listen on, as host:port.
 	GRPCAddr, RaftAddr, HTTPAddr string

@@ -57,11 +57,17 @@ func RestoreFrom(cfg *Config, r io.Reader, file string) (found raftfsm.StateSumm
 	if err != nil {
 		return found, err
 	}
-	found, err = restoring.Restore(r, "restored from "+filepath.Base(file))
+	origin := "restored from " + filepath.Base(file)
+	if cfg.Rehearsal {
+		restoring.Adopters = append(restoring.Adopters, heartbeat.RehearsalHook)
+		found, err = restoring.Rehearse(r, origin+" as a rehearsal")
+	} else {
+		found, err = restoring.Restore(r, origin)
+	}
 	if err != nil {
 		return found, fmt.Errorf("restore %s: %w", file, err)
 	}
-	found.Warnings = warnings
+	found.Warnings = append(found.Warnings, warnings...)
 	return found, cfg.claimDataDir()
 }
 

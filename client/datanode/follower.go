@@ -15,7 +15,10 @@ const (
 	maxBackoff = time.Second
 )
 
-var errConfigNotStored = errors.New("the region leader can't record the new replica, because its disk takes no writes")
+var (
+	errConfigNotStored = errors.New("the region leader can't record the new replica, because its disk takes no writes")
+	errOriginalAddrs   = errors.New("in a rehearsal, the stored addresses of followers may belong to the original cluster")
+)
 
 // Follower is another replica of a region that this node leads. The pointer stays the same until
 // the leadership ends or the replica is removed.
@@ -178,6 +181,10 @@ func (f *Follower) catchUp() (*Ack, error) {
 	// unlisted follower, even if that follower has become the leader.
 	if replicaIn(g.m.state(g.id).Config, f.id) == nil {
 		return nil, errConfigNotStored
+	}
+	resumed := l.epoch == g.startConfig.GetLeaderEpoch()
+	if resumed && g.m.IncarnationStamp().GetRehearsal() && !g.m.cfg.Leases.Lease(g.id, l.epoch).Granted {
+		return nil, errOriginalAddrs
 	}
 	if p := f.Progress(); !p.Known && !p.Required {
 		defer g.m.awaitContactSlot(f.ctx, p.Peer.GetId())()

@@ -69,7 +69,10 @@ func exampleProblems() map[string][]health.Problem {
 		"MemberListUnavailable": {health.MemberListUnavailable()},
 		"StatsUnavailable":      {health.StatsUnavailable(errors.New("deadline exceeded"))},
 		"StatesDiverged":        {health.StatesDiverged("m1, m2 and m3 have different states at index 7")},
-		"OtherIncarnationCalls": {health.OtherIncarnationCalls([]metasrv.NodeID{1}, nil), health.OtherIncarnationCalls([]metasrv.NodeID{1, 2}, strings.Fields("a b c d"))},
+		"OtherIncarnationCalls": {
+			health.OtherIncarnationCalls([]metasrv.NodeID{1}, nil), health.OtherIncarnationCalls([]metasrv.NodeID{1, 2}, strings.Fields("a b c d")),
+		},
+		"Rehearsal":             {health.Rehearsal()},
 		"RebuildStillSet":       {health.RebuildStillSet("m1")},
 		"BackupOverdue":         {health.BackupOverdue("/backups", time.Time{}), health.BackupOverdue("s3://backups/a", time.Unix(1, 0).UTC())},
 		"SwitchRetried":         {health.SwitchRetried(5, "split region 1024/0", "node 2 is slow")},
@@ -215,7 +218,7 @@ func TestEachProblemHasARemedy(t *testing.T) {
 		"BackupOverdue", "CAExpires", "FailoverPaused", "HeartbeatsSlowedDown", "LeaderBehind", "LeaderUnreachable", "LeaseTooShortForLeaderChange",
 		"MemberListUnavailable", "MemberStarting", "NoLeader", "Quarantined", "RestoredTokensUnconfirmed", "SchedulerPaused", "StatesDiverged",
 		"StatsUnavailable", "TLSPreventsElection", "TablesOrphaned", "ZoneLossStopsFailover", "DatanodesOfOtherCluster", "PurgesBlocked", "StoreNotListed",
-		"ElectionPending",
+		"ElectionPending", "Rehearsal",
 	}
 	examples := exampleProblems()
 	for _, name := range kindsOfProblems(t) {
@@ -267,7 +270,8 @@ func checkRemedy(line string) error {
 	if args, is := strings.CutPrefix(line, "metactl "); is {
 		return checkCommandLine(args)
 	}
-	others := regexp.MustCompile(`^(metasrv (recover|restore( FILE)?|rebuild( \d+)?)|systemctl (start|stop|restart|reload|disable --now) metasrv|mv \S+ \S+|` +
+	others := regexp.MustCompile(`^(metasrv (recover|restore( FILE( --rehearsal)?)?|rebuild( \d+)?)|` +
+		`systemctl (start|stop|restart|reload|disable --now) metasrv|mv \S+ \S+|` +
 		`rm -r ROLLBACK-FOLDER|timedatectl set-ntp true)$`)
 	if !others.MatchString(line) {
 		return errors.New("the test doesn't know this command")

@@ -62,8 +62,12 @@ old member while a majority of the old members answers.
 
 The snapshot lacks later changes. So the cluster begins another incarnation. Its revisions and ids continue from the current time,
 so the clock of this machine must be right. Routes and later tables are rebuilt from the reports of the datanodes. The cluster is
-in quarantine, without failover and repairs, until somebody confirms the state with "metactl quarantine end".`,
-		Example: `  metasrv restore backup.snap --member-id m1 --data-dir /var/lib/metasrv --raft-addr 10.0.0.1:3003`,
+in quarantine, without failover and repairs, until somebody confirms the state with "metactl quarantine end".
+
+With --rehearsal, the old members keep running, and the restored cluster is a copy that doesn't touch them. It forgets the addresses
+of their datanodes, refuses their shared store, saves no scheduled backups, and calls no platform. It needs its own addresses.`,
+		Example: `  metasrv restore backup.snap --member-id m1 --data-dir /var/lib/metasrv --raft-addr 10.0.0.1:3003
+  metasrv restore backup.snap --rehearsal --member-id r1 --data-dir /var/tmp/rehearsal --raft-addr 127.0.0.1:4003`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 {
 				return &usageError{fmt.Errorf("%q takes the path of a snapshot, not %d arguments", cmd.CommandPath(), len(args))}
@@ -125,6 +129,7 @@ func setUpRestoreCommand(cmd *cobra.Command, create func(out io.Writer, cfg *ser
 	addLongestLeaseFlag(cmd, &cfg)
 	if cmd.Name() == "restore" {
 		addInstanceRoleFlag(cmd.Flags(), &cfg.Backups)
+		cmd.Flags().BoolVar(&cfg.Rehearsal, "rehearsal", false, "create a copy that is safe beside the running cluster")
 	}
 	cmd.Flags().StringVar(&logStore, "log-store", string(logstore.Bolt), "`STORE` format of the log: boltdb or wal, as for metasrv server")
 	setOfflineRun(cmd, &cfg, func(cmd *cobra.Command, args []string, from *configSources) error {
@@ -137,8 +142,10 @@ func setUpRestoreCommand(cmd *cobra.Command, create func(out io.Writer, cfg *ser
 		if err != nil {
 			return err
 		}
-		printLongestLeaseNotice(out, cfg.LongestLease)
-		if cfg.LongestLease == 0 {
+		if !cfg.Rehearsal { // no datanode of a rehearsal has a lease from the original
+			printLongestLeaseNotice(out, cfg.LongestLease)
+		}
+		if !cfg.Rehearsal && cfg.LongestLease == 0 {
 			_, _ = fmt.Fprintf(out, "Before you repeat it, empty %s.\n", cfg.DataDir)
 		}
 		printNextSteps(out, &cfg, found, from)
@@ -153,7 +160,7 @@ func printNextSteps(out io.Writer, cfg *server.Config, found raftfsm.StateSummar
 	for _, warning := range found.Warnings {
 		_, _ = fmt.Fprintf(out, "\nWarning: %s\n", cli.Sanitize(warning))
 	}
-	if cfg.InitialClusterState == raftfsm.ClusterAuto {
+	if cfg.InitialClusterState == raftfsm.ClusterAuto && !cfg.Rehearsal {
 		_, _ = fmt.Fprintf(out, `
 Next:
   1. start it          with its usual configuration
@@ -177,6 +184,16 @@ Next:
 		if f.value != "" && !from.isFromFile(f.name) {
 			start += " --" + f.name + " " + shell.Quote(f.value)
 		}
+	}
+	if cfg.Rehearsal {
+		_, _ = fmt.Fprintf(out, `
+Next, with a new gRPC address, here ADDR:
+  1. start it         %s --grpc-addr ADDR …
+  2. start datanodes  on copies of their data, with new addresses, and with ADDR as their only endpoint
+  3. look             metactl --endpoints ADDR quarantine show
+  4. confirm          metactl --endpoints ADDR quarantine end %d
+`, start, found.ClusterID)
+		return
 	}
 	_, _ = fmt.Fprintf(out, `
 Next:

@@ -5,6 +5,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/metasrv/metasrv/raftfsm"
+	"github.com/metasrv/metasrv/server"
 )
 
 // The commands that restore prints work as they are printed.
@@ -36,5 +39,22 @@ func TestAdviceAfterRestore(t *testing.T) {
 	}
 	if said = restore("--longest-lease", "10m"); !strings.Contains(said, "no other leader for 10m30s") {
 		t.Errorf("restore with --longest-lease says:\n%s", said)
+	}
+}
+
+func TestRestoreAsRehearsal(t *testing.T) {
+	backup := filepath.Join("..", "..", "raftfsm", "testdata", "golden", "v3", "snapshot.bin")
+	folder := filepath.Join(t.TempDir(), "r1")
+	var out, errs strings.Builder
+	args := []string{"restore", backup, "--rehearsal", "--member-id", "r1", "--data-dir", folder, "--raft-addr", "127.0.0.1:4003"}
+	if code := run(t.Context(), args, &out, &errs); code != 0 {
+		t.Fatalf("exit code %d: %s", code, errs.String())
+	}
+	if want := "metactl --endpoints ADDR quarantine end"; !strings.Contains(out.String(), want) {
+		t.Errorf("the next steps lack %q:\n%s", want, out.String())
+	}
+	saved, err := raftfsm.StoppedMember{MemberID: "r1", DataDir: folder, Appliers: server.Appliers()}.Read()
+	if err != nil || !saved.Rehearsal {
+		t.Errorf("the folder has no rehearsal: %v", err)
 	}
 }

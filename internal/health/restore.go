@@ -66,7 +66,14 @@ func OtherIncarnationCalls(nodes []metasrv.NodeID, senders []string) Problem {
 		suchAs(nodeSubject(nodes[0])).
 		advise("Stop all processes of the copy, because datanodes of releases up to 0.4.0 would obey it").
 		advise("If the copy is meant to replace this cluster, stop the members of this cluster instead").
-		run("The notice ends a minute later", cmdAwaitElection)
+		run("A copy is safe if you restore it as a rehearsal", cmdRestore+" --rehearsal")
+}
+
+// Rehearsal describes a cluster that was restored as a copy beside the original.
+func Rehearsal() Problem {
+	return notice("rehearsal", "this cluster is a rehearsal of a restore, so it saves no scheduled backups, and calls no platform").
+		advise("Delete it when you are done").
+		run("To replace the original cluster, stop its members, and restore without --rehearsal", cmdRestore)
 }
 
 // RebuildStillSet describes a member that would rebuild the cluster again if all were empty.

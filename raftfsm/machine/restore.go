@@ -29,6 +29,9 @@ type RestoreOptions struct {
 	// Adopters are hooks that advance each package's id and version sequences past any values used
 	// after the backup.
 	Adopters []state.RestoreHook
+	// Rehearsal marks the restored cluster as a copy beside the original. Without it, a restore
+	// removes that mark. A recovery, which sets KeepIDs, keeps the mark.
+	Rehearsal bool
 }
 
 // minRestoredVersion is the minimum cluster version after a restore. Older builds can't reconcile
@@ -46,6 +49,7 @@ func Restore(v *View, opts RestoreOptions) (*View, error) {
 	cluster.Incarnation = opts.Incarnation
 	cluster.Generation++
 	t.version = max(t.version, minRestoredVersion)
+	markRehearsal(t, opts)
 	cluster.Version = t.version
 	state.SetRestoredAt(t, opts.WallTimeMs)
 	cluster.Quarantine = &storagepb.Quarantine{Origin: opts.Origin, SinceMs: opts.WallTimeMs}

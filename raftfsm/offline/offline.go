@@ -1,7 +1,8 @@
 // Package offline modifies stopped members, for clusters that can't recover by themselves:
 //
 //   - Restore creates the first member of a cluster from a snapshot.
-//   - Rebuild does the same without a snapshot.
+//   - Rehearse does the same for a copy that runs beside the original.
+//   - Rebuild is Restore without a snapshot.
 //   - Recover turns a survivor of quorum loss into a single-member cluster.
 //   - SetAddresses stores the new addresses of all members.
 //
@@ -56,21 +57,16 @@ func (m Member) asStoppedMember() raftfsm.StoppedMember {
 }
 
 // Restore creates m.DataDir, which must be absent or empty, from the snapshot in r. It fails if m
-// reuses an old member's address while the old cluster still has a quorum. origin is a
-// human-readable description of the snapshot's source.
+// reuses an old member's address while the old cluster still has a quorum. With another
+// address, that quorum only causes a warning. origin is a human-readable description of the
+// snapshot's source.
 func (m Member) Restore(r io.Reader, origin string) (raftfsm.StateSummary, error) {
-	if err := m.asStoppedMember().CheckEmpty(); err != nil {
-		return raftfsm.StateSummary{}, err
-	}
-	saved, err := raftfsm.ReadSnapshot(r)
+	saved, err := m.readSnapshot(r)
 	if err != nil {
-		return raftfsm.StateSummary{}, err
-	}
-	if err := m.checkClusterID(saved.ClusterID); err != nil {
 		return saved.Found, err
 	}
-	saved.LogStore = m.LogStore
-	for _, members := range [][]raftfsm.Member{saved.Members, m.currentMembers(saved.Found)} {
+	current := m.currentMembers(saved.Found)
+	for _, members := range [][]raftfsm.Member{saved.Members, current} {
 		found := saved.Found
 		if found.Members = members; !m.reusesAddressOf(members) {
 			continue
@@ -79,7 +75,34 @@ func (m Member) Restore(r io.Reader, origin string) (raftfsm.StateSummary, error
 			return saved.Found, err
 		}
 	}
+	saved.Warnings = m.runningClusterWarnings(saved.Found, current)
 	return saved.Found, m.asStoppedMember().Create(saved, machine.RestoreOptions{Origin: origin, Adopters: m.Adopters})
+}
+
+// Rehearse is like Restore, but marks the cluster as a rehearsal: see machine.IsRehearsal. It
+// contacts no old member, and always refuses their addresses.
+func (m Member) Rehearse(r io.Reader, origin string) (raftfsm.StateSummary, error) {
+	saved, err := m.readSnapshot(r)
+	if err != nil {
+		return saved.Found, err
+	}
+	if m.reusesAddressOf(saved.Members) {
+		return saved.Found, fmt.Errorf("%s is the raft address of a member in the backup. A rehearsal needs its own addresses", m.RaftAddr)
+	}
+	return saved.Found, m.asStoppedMember().Create(saved, machine.RestoreOptions{Origin: origin, Adopters: m.Adopters, Rehearsal: true})
+}
+
+// readSnapshot reads a snapshot that m may restore. The state is never nil.
+func (m Member) readSnapshot(r io.Reader) (*raftfsm.SavedState, error) {
+	if err := m.asStoppedMember().CheckEmpty(); err != nil {
+		return &raftfsm.SavedState{}, err
+	}
+	saved, err := raftfsm.ReadSnapshot(r)
+	if err != nil {
+		return &raftfsm.SavedState{}, err
+	}
+	saved.LogStore = m.LogStore
+	return saved, m.checkClusterID(saved.ClusterID)
 }
 
 // Rebuild creates a data folder for a cluster whose members and backups are all lost. The state has

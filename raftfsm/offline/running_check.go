@@ -20,6 +20,24 @@ import (
 // probeTimeout limits each check of whether another member is running.
 const probeTimeout = 2 * time.Second
 
+// clusterRunsError means that the old cluster has a quorum.
+type clusterRunsError struct {
+	error
+	live []string
+}
+
+// runningClusterWarnings returns a warning if the current members of the old cluster have a quorum.
+func (m Member) runningClusterWarnings(found raftfsm.StateSummary, current []raftfsm.Member) []string {
+	found.Members = current
+	runs, ok := errors.AsType[*clusterRunsError](m.checkClusterIsDown(found, ""))
+	if !ok {
+		return nil
+	}
+	return []string{fmt.Sprintf("cluster %d still runs, on %s. If this restore replaces it, stop these members first. "+
+		"For a copy beside it, empty %s, and restore again with --rehearsal. Otherwise the copy can take over the datanodes, "+
+		"the shared store and the platform of the original", found.ClusterID, strings.Join(runs.live, ", "), m.DataDir)}
+}
+
 // checkClusterIsDown returns an error if the old cluster still has a quorum, or was already
 // restored or recovered. Restoring over a live cluster would stop its members permanently and lose
 // acknowledged writes. startable is the id of a stopped member that counts towards the quorum, or
@@ -37,11 +55,11 @@ func (m Member) checkClusterIsDown(found raftfsm.StateSummary, startable string)
 	}
 	for _, resp := range responses {
 		switch id := resp.GetMemberId(); {
-		case resp.GetClusterId() != found.ClusterID:
+		case resp.GetClusterId() != found.ClusterID || resp.GetRehearsal() != found.Rehearsal:
 		case resp.GetGeneration() > found.Generation:
 			return fmt.Errorf("member %s says that cluster %d was already restored or recovered. Add a new member with an empty data folder to that cluster. "+
 				"If that restore was a mistake, stop %s first", id, found.ClusterID, id)
-		case resp.GetGeneration() == found.Generation && slices.Contains(voters, id):
+		case (resp.GetGeneration() == found.Generation || found.Rehearsal) && slices.Contains(voters, id):
 			live = append(live, id)
 		}
 	}
@@ -57,7 +75,7 @@ func (m Member) checkClusterIsDown(found raftfsm.StateSummary, startable string)
 	if startable != "" {
 		msg += fmt.Sprintf(". Start member %s with its data folder: together they are a majority", startable)
 	}
-	return fmt.Errorf("%s. If you want to give up their data, stop them first", msg)
+	return &clusterRunsError{fmt.Errorf("%s. If you want to give up their data, stop them first", msg), live}
 }
 
 // probeMembers asks the given members for their cluster id and generation, skipping the member with
@@ -97,7 +115,7 @@ func (m Member) probeMembers(members []raftfsm.Member, except string) ([]*peerpb
 func (m Member) currentMembers(found raftfsm.StateSummary) []raftfsm.Member {
 	responses, _ := m.probeMembers(found.Members, "") // checkClusterIsDown reports members that can't be asked
 	responses = slices.DeleteFunc(responses, func(a *peerpb.HistoryResponse) bool {
-		return a.GetClusterId() != found.ClusterID || a.GetGeneration() < found.Generation
+		return a.GetClusterId() != found.ClusterID || a.GetRehearsal() || a.GetGeneration() < found.Generation
 	})
 	if len(responses) == 0 {
 		return nil

@@ -10,9 +10,12 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/conns"
+	"github.com/metasrv/metasrv/client/datanode/shared"
 	"github.com/metasrv/metasrv/client/frontend"
 	"github.com/metasrv/metasrv/internal/devtools/membertest"
+	"github.com/metasrv/metasrv/internal/devtools/storetest"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/server"
@@ -31,8 +34,9 @@ func (c *cluster) copyFolder(n *node) *node {
 }
 
 // restoreBeside starts a second cluster from a backup and one datanode, and returns its client.
-func (c *cluster) restoreBeside(backup []byte, copied *node) (side *Client, stop func()) {
+func (c *cluster) restoreBeside(backup []byte, copied *node, rehearsal bool) (side *Client, stop func()) {
 	cfg := membertest.Config(c.t, c.net.Host(sideMemberHost), sideMemberHost)
+	cfg.Rehearsal = rehearsal
 	found, err := server.RestoreFrom(&cfg, bytes.NewReader(backup), "backup")
 	c.must(err)
 	member := membertest.Start(c.t, cfg)
@@ -64,13 +68,77 @@ func TestRestoreBesideClusterDoesNotHarmIt(t *testing.T) {
 		copied := c.copyFolder(c.nodes[2])
 		backup := c.backUp()
 		c.count(2, nil)
-		_, stop := c.restoreBeside(backup, copied)
+		_, stop := c.restoreBeside(backup, copied, false)
 		defer stop()
 		if got := c.notices(); !strings.Contains(got, "refused requests from a restored copy of this cluster: node 3 at "+sideNodeHost) {
 			t.Errorf("the notices don't name the sender: %q", got)
 		}
 		c.count(1, nil)
 		c.wantOnEachNode("5")
+	})
+}
+
+func TestRehearsalReadsOldRowsAndSendsNothingToCluster(t *testing.T) {
+	simulate(t, 1, func(t *testing.T, c *cluster) {
+		c.count(2, nil)
+		leader, _ := c.rolesOfFirstRegion()
+		c.kill(leader) // the copy resumes leading, with the addresses of the followers
+		copied := c.copyFolder(leader)
+		backup := c.backUp()
+		c.count(2, nil)
+		side, stop := c.restoreBeside(backup, copied, true)
+		defer stop()
+		if got, err := side.Read(t.Context(), "t", "k", nil); string(got) != "2" {
+			t.Errorf("the rehearsal has %q (%v), want 2", got, err)
+		}
+		if got := c.notices(); strings.Contains(got, "restored copy") {
+			t.Errorf("the rehearsal has sent requests: %q", got)
+		}
+	})
+}
+
+// rehearseOnStore starts a rehearsal with one datanode on store, and returns its client.
+func (c *sharedCluster) rehearseOnStore(store shared.Store) (side *Client, stop func()) {
+	c.run = func(ctx context.Context, cfg Config) error {
+		cfg.Dir = ""
+		return RunShared(ctx, cfg, store, func(datanode.ReplicaInfo) counters { return counters{} })
+	}
+	return c.restoreBeside(c.backUp(), &node{id: 4, ip: sideNodeHost}, true)
+}
+
+func TestRehearsalLeavesRealSharedStoreAlone(t *testing.T) {
+	simulateShared(t, 1, func(t *testing.T, c *sharedCluster) {
+		c.count(1, nil)
+		side, stop := c.rehearseOnStore(&c.store)
+		defer stop()
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		if _, err := side.Write(ctx, "t", "k", nil); err == nil {
+			t.Error("the rehearsal has written to the real store")
+		}
+		if got := c.count(1, nil); got != "2" {
+			t.Errorf("the count is %s, want 2", got)
+		}
+	})
+}
+
+func TestRehearsalUsesMarkedCopyOfSharedStore(t *testing.T) {
+	simulateShared(t, 1, func(t *testing.T, c *sharedCluster) {
+		c.count(1, nil)
+		var copied storetest.Memory
+		objects, err := shared.ListAll(t.Context(), &c.store, "", "")
+		c.must(err)
+		for _, o := range objects {
+			data, err := c.store.Get(t.Context(), o.Key)
+			c.must(err)
+			c.must(copied.Create(t.Context(), o.Key, data))
+		}
+		c.must(copied.Create(t.Context(), "store-location", []byte("rehearsal\n")))
+		side, stop := c.rehearseOnStore(&copied)
+		defer stop()
+		if got, err := side.Write(t.Context(), "t", "k", nil); string(got) != "2" {
+			t.Errorf("the rehearsal counts %q (%v), want 2", got, err)
+		}
 	})
 }
 

@@ -58,7 +58,7 @@ func (n *Node[R]) createShards(ctx context.Context) error {
 	f := frontend.New(n.client)
 	defer f.Close()
 	request := frontend.KeyValueTable(n.cfg.Service, n.cfg.Shards, 1)
-	request.SharedStoreId = n.storeID
+	request.SharedStoreId = n.store.id
 	for pause := pollInterval; ; pause = min(2*pause, maxCreationPause) {
 		// ErrTableExists is no proof, because the creation by another node may still be aborted.
 		_, err := f.Routes().Fresh(ctx, frontend.TableName(n.cfg.Service))

@@ -50,9 +50,9 @@ func (n *Node[R]) regionInfo(table *metasrvpb.Table, config *metasrvpb.RegionCon
 	switch {
 	case table.GetId() == 0 || table.GetId() != uint64(region.Table()):
 		return RegionInfo{}, metasrv.InvalidArgument("table", "is missing, or doesn't have region %s", region)
-	case table.GetSharedStoreId() != n.storeID:
+	case table.GetSharedStoreId() != n.store.id:
 		return RegionInfo{}, metasrv.InvalidArgument("table.shared_store_id", "is %d, but node %s serves only tables in shared store %d",
-			table.GetSharedStoreId(), n.cfg.ID, n.storeID)
+			table.GetSharedStoreId(), n.cfg.ID, n.store.id)
 	case config.GetLeaderEpoch() == 0 || config.GetLeaderReplicaId() == 0 || len(replicas) != 1 || replicas[0].GetReplicaId() != config.GetLeaderReplicaId():
 		return RegionInfo{}, metasrv.InvalidArgument("config", "must have a leader_epoch, and the leader as its only replica")
 	}

@@ -22,6 +22,8 @@ const (
 	markerKey = "store-id"
 	// locationKey is the object with the location at which the store was first used.
 	locationKey = "store-location"
+	// rehearsalMark is the content of locationKey in a copy for a rehearsal of a restore.
+	rehearsalMark = "rehearsal"
 	// probePrefix begins the keys of the objects that test the store.
 	probePrefix = "probes/"
 	// A starting node runs raceCount races, each of racerCount creations.
@@ -38,39 +40,59 @@ var ErrUnsafeStore = errors.New("the conditional writes of the shared store don'
 // copy and on the original would each acknowledge writes that the other lacks.
 var ErrCopiedStore = errors.New("the shared store is a copy")
 
-// joinStore tests the conditional writes of a store, and returns its id. With wait, it retries
-// until ctx is done.
-func joinStore(ctx context.Context, store Store, wait bool, logger *slog.Logger) (uint64, error) {
+// storeIdentity is what a node learns about its store at the start.
+type storeIdentity struct {
+	id uint64
+	// rehearsal is true if the store has the rehearsalMark.
+	rehearsal bool
+}
+
+// joinStore tests the conditional writes of a store, and returns its identity. With wait, it
+// retries until ctx is done.
+func joinStore(ctx context.Context, store Store, wait bool, logger *slog.Logger) (storeIdentity, error) {
 	for attempt, timeout := 1, joinTimeout; ; attempt++ {
 		limited, cancel := context.WithTimeout(ctx, timeout)
-		id, err := joinOnce(limited, store)
+		identity, err := joinOnce(limited, store)
 		if limited.Err() != nil {
 			timeout *= 2
 		}
 		cancel()
 		switch {
 		case err == nil || errors.Is(err, ErrUnsafeStore) || errors.Is(err, ErrCopiedStore):
-			return id, err
+			return identity, err
 		case attempt >= joinAttempts && !wait:
-			return 0, fmt.Errorf("test the shared store: %w", err)
+			return storeIdentity{}, fmt.Errorf("test the shared store: %w", err)
 		case attempt >= joinAttempts:
 			logger.Warn("node waits for its shared store", "error", err)
 		}
 		if !sleep.For(ctx, min(time.Duration(attempt*attempt)*100*time.Millisecond, 5*time.Second)) {
-			return 0, ctx.Err()
+			return storeIdentity{}, ctx.Err()
 		}
 	}
 }
 
-func joinOnce(ctx context.Context, store Store) (uint64, error) {
+func joinOnce(ctx context.Context, store Store) (identity storeIdentity, err error) {
 	for range raceCount {
 		if err := raceCreations(ctx, store); err != nil {
-			return 0, err
+			return identity, err
 		}
 	}
-	if err := checkLocation(ctx, store); err != nil {
-		return 0, err
+	location, err := store.Get(ctx, locationKey)
+	if err != nil && !errors.Is(err, ErrNotFound) {
+		return identity, err
 	}
+	identity.rehearsal = strings.TrimSpace(string(location)) == rehearsalMark
+	if !identity.rehearsal {
+		if err := checkLocation(ctx, store); err != nil {
+			return identity, err
+		}
+	}
+	identity.id, err = ensureStoreID(ctx, store)
+	return identity, err
+}
+
+// ensureStoreID returns the id of a store, and creates it for a new store.
+func ensureStoreID(ctx context.Context, store Store) (uint64, error) {
 	id, err := readStoreID(ctx, store)
 	if !errors.Is(err, ErrNotFound) {
 		return id, err
@@ -94,7 +116,8 @@ func checkLocation(ctx context.Context, store Store) error {
 	data, err := store.Get(ctx, locationKey)
 	if first := strings.TrimSpace(string(data)); err == nil && first != strings.TrimSpace(here) {
 		return fmt.Errorf("%w of %.200q, and a cluster must never use both. Start this datanode on the original. "+
-			"If the copy replaces the original, or serves only a separate cluster, delete %s/%s", ErrCopiedStore, first, here, locationKey)
+			"If the copy replaces the original, or serves only a separate cluster, delete %s/%s. For a rehearsal of a restore, write %q into that object",
+			ErrCopiedStore, first, here, locationKey, rehearsalMark)
 	}
 	return err
 }

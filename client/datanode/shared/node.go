@@ -28,7 +28,7 @@ const maxOpens, maxPurges = 32, 4
 type Node[R any] struct {
 	cfg        Config
 	engine     Engine[R]
-	storeID    uint64
+	store      storeIdentity
 	client     *client.Client
 	heartbeats *client.HeartbeatTask
 	guard      *incarnation.Guard
@@ -84,13 +84,13 @@ func NewNode[R any](ctx context.Context, cfg Config, engine Engine[R]) (*Node[R]
 	cfg.Metasrv.Logger, cfg.Logger = cmp.Or(cfg.Metasrv.Logger, logger), logger.With("node_id", cfg.ID)
 	cfg.Units, cfg.Keeper = cmp.Or(cfg.Units, &client.UnitCounter{}), cmp.Or(cfg.Keeper, client.NewRegionKeeper())
 	n := &Node[R]{
-		cfg: cfg, engine: engine, storeID: ServiceStoreID(cfg.Service), limiter: cfg.Units.EnforceLimits(), meter: resources.NewMeter(),
+		cfg: cfg, engine: engine, store: storeIdentity{id: ServiceStoreID(cfg.Service)}, limiter: cfg.Units.EnforceLimits(), meter: resources.NewMeter(),
 		stopProbe: stopProbe, regions: map[metasrv.RegionID]*opening[R]{},
 		openSlots: semaphore.NewWeighted(maxOpens), purgeSlots: semaphore.NewWeighted(maxPurges),
 	}
 	if cfg.Store != nil {
 		n.catalog = &catalog{store: WithRetries(cfg.Store), cluster: n.clusterID}
-		n.storeID, err = joinStore(ctx, cfg.Store, cfg.Startup.Unattended(), cfg.Logger)
+		n.store, err = joinStore(ctx, cfg.Store, cfg.Startup.Unattended(), cfg.Logger)
 	}
 	if err == nil {
 		n.client, err = client.New(cfg.Metasrv)
@@ -99,7 +99,7 @@ func NewNode[R any](ctx context.Context, cfg Config, engine Engine[R]) (*Node[R]
 		stopProbe()
 		return nil, err
 	}
-	cfg.Logger.Info("node uses a shared store", "store_id", n.storeID, "location", cfg.storeLocation())
+	cfg.Logger.Info("node uses a shared store", "store_id", n.store.id, "location", cfg.storeLocation())
 	n.health.noteRequest()
 	n.heartbeats = client.NewHeartbeatTask(n.client, n.heartbeatConfig())
 	n.guard = incarnation.NewGuard(n.heartbeats, cfg.Logger)
@@ -108,10 +108,10 @@ func NewNode[R any](ctx context.Context, cfg Config, engine Engine[R]) (*Node[R]
 
 func (n *Node[R]) heartbeatConfig() client.HeartbeatConfig {
 	return client.HeartbeatConfig{
-		Peer: &metasrvpb.Peer{Id: uint64(n.cfg.ID), Addr: n.cfg.Addr}, AwaitOwnCluster: n.cfg.AwaitOwnCluster,
+		Peer: &metasrvpb.Peer{Id: uint64(n.cfg.ID), Addr: n.cfg.Addr}, AwaitOwnCluster: n.cfg.AwaitOwnCluster, RehearsalStore: n.store.rehearsal,
 		NodeInfo: &metasrvpb.NodeInfo{
 			Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, Version: n.cfg.Version, Labels: n.cfg.Labels,
-			Capacity: cmp.Or(n.cfg.Capacity, n.meter.Capacity()), SharedStoreId: n.storeID, SharedStoreLocation: n.cfg.storeLocation(),
+			Capacity: cmp.Or(n.cfg.Capacity, n.meter.Capacity()), SharedStoreId: n.store.id, SharedStoreLocation: n.cfg.storeLocation(),
 			Abilities: []metasrvpb.Ability{metasrvpb.Ability_ABILITY_SHARED_STORAGE},
 			Build:     n.cfg.Build, DataVersions: n.cfg.DataVersions.Proto(),
 			// Each process is new storage, so that it inherits no epoch.
@@ -136,7 +136,7 @@ func (n *Node[R]) Run(ctx context.Context) error {
 	var background sync.WaitGroup
 	background.Go(func() { n.health.watchPeers(running, n.heartbeats, n.cfg.Pinger) })
 	if n.cfg.Store != nil {
-		background.Go(func() { n.health.watchStore(running, n.cfg.Store, n.storeID, n.cfg.Logger) })
+		background.Go(func() { n.health.watchStore(running, n.cfg.Store, n.store.id, n.cfg.Logger) })
 	}
 	if n.cfg.Shards > 0 {
 		background.Go(func() {
@@ -200,7 +200,7 @@ func (n *Node[R]) DataVersion() uint32 { return n.heartbeats.DataVersion() }
 func (n *Node[R]) Regions() int { return n.cfg.Keeper.Stats().Led }
 
 // StoreID returns the id of the node's store, for CreateRequest.shared_store_id.
-func (n *Node[R]) StoreID() uint64 { return n.storeID }
+func (n *Node[R]) StoreID() uint64 { return n.store.id }
 
 func (n *Node[R]) clusterID() uint64 { return n.heartbeats.ClusterID() }
 

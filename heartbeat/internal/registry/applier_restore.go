@@ -2,6 +2,7 @@ package registry
 
 import (
 	"cmp"
+	"fmt"
 
 	"github.com/metasrv/metasrv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
@@ -36,6 +37,20 @@ func RestoreHook(tx state.Tx) error {
 			g.SuccessorNodeId, g.WriterStorageGeneration = 0, nil
 		}
 		putGroup(tx, g)
+	}
+	return nil
+}
+
+// RehearsalHook implements heartbeat.RehearsalHook.
+func RehearsalHook(tx state.Tx) error {
+	records, err := Nodes(tx)
+	if err != nil {
+		return err
+	}
+	for _, record := range records {
+		id := metasrv.NodeID(record.GetPeer().GetId())
+		record.Peer.Addr = fmt.Sprintf("node-%d.invalid:1", id) // RFC 6761 reserves the domain
+		tx.Put(NodeKey(id), state.Encode(record))
 	}
 	return nil
 }

@@ -279,6 +279,9 @@ type ResponseHeader struct {
 	// Wall time at which the incarnation began, in milliseconds since 1970-01-01 UTC. It also orders
 	// two restores of one backup. 0 for the first incarnation, and after a restore by an earlier release.
 	ClusterRestoredAtMs uint64 `protobuf:"varint,27,opt,name=cluster_restored_at_ms,json=clusterRestoredAtMs,proto3" json:"cluster_restored_at_ms,omitempty"`
+	// The incarnation comes from "metasrv restore --rehearsal", and replaces no other one. A client
+	// must not change between a rehearsal and an incarnation that is none.
+	ClusterRehearsal bool `protobuf:"varint,29,opt,name=cluster_rehearsal,json=clusterRehearsal,proto3" json:"cluster_rehearsal,omitempty"`
 	// Only in responses to stale reads, including reads with a min_revision. The response contains
 	// every change that was acknowledged more than this number of milliseconds before the request
 	// arrived. The member confirms that by an exchange with the metasrv leader, at least once a
@@ -378,6 +381,13 @@ func (x *ResponseHeader) GetClusterRestoredAtMs() uint64 {
 	return 0
 }
 
+func (x *ResponseHeader) GetClusterRehearsal() bool {
+	if x != nil {
+		return x.ClusterRehearsal
+	}
+	return false
+}
+
 func (x *ResponseHeader) GetAgeMs() uint64 {
 	if x != nil && x.AgeMs != nil {
 		return *x.AgeMs
@@ -402,7 +412,9 @@ type IncarnationStamp struct {
 	Generation   uint64 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`
 	RestoredAtMs uint64 `protobuf:"varint,3,opt,name=restored_at_ms,json=restoredAtMs,proto3" json:"restored_at_ms,omitempty"`
 	// Who sends the request (human-readable), such as "node 3 at 10.0.0.3:4001".
-	Sender        string `protobuf:"bytes,4,opt,name=sender,proto3" json:"sender,omitempty"`
+	Sender string `protobuf:"bytes,4,opt,name=sender,proto3" json:"sender,omitempty"`
+	// The cluster_rehearsal of that header.
+	Rehearsal     bool `protobuf:"varint,5,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -463,6 +475,13 @@ func (x *IncarnationStamp) GetSender() string {
 		return x.Sender
 	}
 	return ""
+}
+
+func (x *IncarnationStamp) GetRehearsal() bool {
+	if x != nil {
+		return x.Rehearsal
+	}
+	return false
 }
 
 // Error is the error of the GreptimeDB protocol.
@@ -888,7 +907,7 @@ const file_metasrv_v1_header_proto_rawDesc = "" +
 	"\tRequestId\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12\"\n" +
-	"\facknowledged\x18\x03 \x01(\x04R\facknowledged\"\x9a\x03\n" +
+	"\facknowledged\x18\x03 \x01(\x04R\facknowledged\"\xc7\x03\n" +
 	"\x0eResponseHeader\x12)\n" +
 	"\x10protocol_version\x18\x01 \x01(\x04R\x0fprotocolVersion\x12\x1d\n" +
 	"\n" +
@@ -898,17 +917,19 @@ const file_metasrv_v1_header_proto_rawDesc = "" +
 	"\x06member\x18\x15 \x01(\tR\x06member\x12/\n" +
 	"\x13cluster_incarnation\x18\x18 \x01(\x04R\x12clusterIncarnation\x12-\n" +
 	"\x12cluster_generation\x18\x1a \x01(\x04R\x11clusterGeneration\x123\n" +
-	"\x16cluster_restored_at_ms\x18\x1b \x01(\x04R\x13clusterRestoredAtMs\x12\x1a\n" +
+	"\x16cluster_restored_at_ms\x18\x1b \x01(\x04R\x13clusterRestoredAtMs\x12+\n" +
+	"\x11cluster_rehearsal\x18\x1d \x01(\bR\x10clusterRehearsal\x12\x1a\n" +
 	"\x06age_ms\x18\x16 \x01(\x04H\x00R\x05ageMs\x88\x01\x01\x12%\n" +
 	"\x0emembers_digest\x18\x1c \x01(\aR\rmembersDigestB\t\n" +
-	"\a_age_ms\"\x92\x01\n" +
+	"\a_age_ms\"\xb0\x01\n" +
 	"\x10IncarnationStamp\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x02 \x01(\x04R\n" +
 	"generation\x12$\n" +
 	"\x0erestored_at_ms\x18\x03 \x01(\x04R\frestoredAtMs\x12\x16\n" +
-	"\x06sender\x18\x04 \x01(\tR\x06sender\"4\n" +
+	"\x06sender\x18\x04 \x01(\tR\x06sender\x12\x1c\n" +
+	"\trehearsal\x18\x05 \x01(\bR\trehearsal\"4\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\x05R\x04code\x12\x17\n" +
 	"\aerr_msg\x18\x02 \x01(\tR\x06errMsg\"*\n" +

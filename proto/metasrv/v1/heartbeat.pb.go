@@ -213,7 +213,12 @@ type HeartbeatRequest struct {
 	// The outcomes of HeartbeatResponse.store_tasks.
 	StoreTaskResults []*StoreTaskResult `protobuf:"bytes,48,rep,name=store_task_results,json=storeTaskResults,proto3" json:"store_task_results,omitempty"`
 	// Each report with a node_stat replaces the previous one. Absent: there is nothing to report.
-	Program       *ProgramReport `protobuf:"bytes,49,opt,name=program,proto3" json:"program,omitempty"`
+	Program *ProgramReport `protobuf:"bytes,49,opt,name=program,proto3" json:"program,omitempty"`
+	// Whether the node belongs to a rehearsal of a restore: its shared store is marked as a copy for
+	// one, or it has accepted a ResponseHeader with cluster_rehearsal. Absent while that is unknown.
+	// Send it in the first request of a stream. metasrv refuses a node of the other kind. For a node
+	// with a shared store, only the store counts, and a rehearsal needs true.
+	Rehearsal     *bool `protobuf:"varint,50,opt,name=rehearsal,proto3,oneof" json:"rehearsal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -477,6 +482,13 @@ func (x *HeartbeatRequest) GetProgram() *ProgramReport {
 		return x.Program
 	}
 	return nil
+}
+
+func (x *HeartbeatRequest) GetRehearsal() bool {
+	if x != nil && x.Rehearsal != nil {
+		return *x.Rehearsal
+	}
+	return false
 }
 
 // LeasePolicy says whether the writes to a table need a lease. It never changes.
@@ -3900,7 +3912,7 @@ var File_metasrv_v1_heartbeat_proto protoreflect.FileDescriptor
 const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\n" +
 	"\x1ametasrv/v1/heartbeat.proto\x12\n" +
-	"metasrv.v1\x1a\x15metasrv/v1/fork.proto\x1a\x17metasrv/v1/header.proto\x1a\x1emetasrv/v1/health_report.proto\x1a\x1bmetasrv/v1/key_sample.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x18metasrv/v1/program.proto\x1a\x1dmetasrv/v1/shared_store.proto\x1a\x16metasrv/v1/table.proto\x1a\x1cmetasrv/v1/table_limit.proto\x1a\x1dmetasrv/v1/verification.proto\"\x9b\r\n" +
+	"metasrv.v1\x1a\x15metasrv/v1/fork.proto\x1a\x17metasrv/v1/header.proto\x1a\x1emetasrv/v1/health_report.proto\x1a\x1bmetasrv/v1/key_sample.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x18metasrv/v1/program.proto\x1a\x1dmetasrv/v1/shared_store.proto\x1a\x16metasrv/v1/table.proto\x1a\x1cmetasrv/v1/table_limit.proto\x1a\x1dmetasrv/v1/verification.proto\"\xcc\r\n" +
 	"\x10HeartbeatRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12$\n" +
 	"\x04peer\x18\x02 \x01(\v2\x10.metasrv.v1.PeerR\x04peer\x12\x1b\n" +
@@ -3937,9 +3949,12 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x06hashes\x18. \x01(\v2\x16.metasrv.v1.HashReportR\x06hashes\x120\n" +
 	"\x06demand\x18/ \x01(\v2\x18.metasrv.v1.DemandReportR\x06demand\x12I\n" +
 	"\x12store_task_results\x180 \x03(\v2\x1b.metasrv.v1.StoreTaskResultR\x10storeTaskResults\x123\n" +
-	"\aprogram\x181 \x01(\v2\x19.metasrv.v1.ProgramReportR\aprogramB\t\n" +
+	"\aprogram\x181 \x01(\v2\x19.metasrv.v1.ProgramReportR\aprogram\x12!\n" +
+	"\trehearsal\x182 \x01(\bH\x02R\trehearsal\x88\x01\x01B\t\n" +
 	"\a_digestB\x16\n" +
-	"\x14_storage_incarnation\"G\n" +
+	"\x14_storage_incarnationB\f\n" +
+	"\n" +
+	"_rehearsal\"G\n" +
 	"\vLeasePolicy\x12\x19\n" +
 	"\btable_id\x18\x01 \x01(\x04R\atableId\x12\x1d\n" +
 	"\n" +

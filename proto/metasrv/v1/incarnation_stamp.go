@@ -15,5 +15,7 @@ func (x *IncarnationStamp) Compare(known *IncarnationStamp) int {
 
 // WithSender returns a copy of x with that sender, and without unknown fields. x may be nil.
 func (x *IncarnationStamp) WithSender(sender string) *IncarnationStamp {
-	return &IncarnationStamp{Incarnation: x.GetIncarnation(), Generation: x.GetGeneration(), RestoredAtMs: x.GetRestoredAtMs(), Sender: sender}
+	return &IncarnationStamp{
+		Incarnation: x.GetIncarnation(), Generation: x.GetGeneration(), RestoredAtMs: x.GetRestoredAtMs(), Rehearsal: x.GetRehearsal(), Sender: sender,
+	}
 }

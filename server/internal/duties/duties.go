@@ -15,6 +15,7 @@ import (
 	"github.com/metasrv/metasrv/internal/tablelimit"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
+	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/scheduler/autoadmin"
 	"github.com/metasrv/metasrv/scheduler/capacity"
 	"github.com/metasrv/metasrv/scheduler/control"
@@ -108,7 +109,13 @@ func (r *LeaderLoopRunner) Run(ctx context.Context, l raftfsm.Leadership) error 
 	balancing := autoadmin.New(term, t.Moves, t.History, r.BalancerMetrics)
 	balancing.MemoryShort = heap.NearLimit
 	t.Scheduler = balancing
-	t.Capacity = capacity.New(term, t.History.Node, r.Platform)
+	platform := r.Platform
+	saveBackups := r.Backups.Run
+	if machine.IsRehearsal(term.View()) { // the platform and the location may be the original's
+		platform = nil
+		saveBackups = func(ctx context.Context) { <-ctx.Done() }
+	}
+	t.Capacity = capacity.New(term, t.History.Node, platform)
 	isFrontend := func(node uint64) bool {
 		status, err := t.Tracker.Node(r.Member.View(), metasrv.NodeID(node), time.Now())
 		return err == nil && status.Role == metasrvpb.NodeRole_NODE_ROLE_FRONTEND
@@ -116,7 +123,7 @@ func (r *LeaderLoopRunner) Run(ctx context.Context, l raftfsm.Leadership) error 
 	r.Member.SetTerm(t)
 	defer t.End()
 	defer r.Member.SetTerm(nil)
-	t.Run(ctx, t.Creations.Run, t.Failover.Run, t.Moves.Run, t.Restore.Run, t.Locks.Run, balancing.Run, t.Capacity.Run, r.Backups.Run,
+	t.Run(ctx, t.Creations.Run, t.Failover.Run, t.Moves.Run, t.Restore.Run, t.Locks.Run, balancing.Run, t.Capacity.Run, saveBackups,
 		t.Creations.ApplyMinInSyncDefault, t.Events.Run, t.Purger.Run,
 		func(ctx context.Context) { r.Loads.RunRecorder(ctx, t.History) },
 		func(ctx context.Context) { r.Checks.WatchStalledProcedures(ctx, t) },

@@ -7,7 +7,10 @@ import (
 )
 
 // clusterIdentity identifies a cluster and its incarnation, which changes with each restore.
-type clusterIdentity struct{ id, incarnation, generation, restoredAtMs uint64 }
+type clusterIdentity struct {
+	id, incarnation, generation, restoredAtMs uint64
+	rehearsal                                 bool
+}
 
 // clusterIdentity returns the identity of the cluster. Its id is 0 if this member doesn't know it
 // yet.
@@ -16,7 +19,7 @@ func (m *Member) clusterIdentity() *clusterIdentity {
 		return c
 	}
 	status := m.Status()
-	c := &clusterIdentity{status.ClusterID, status.Incarnation, status.Generation, status.RestoredAtMs}
+	c := &clusterIdentity{status.ClusterID, status.Incarnation, status.Generation, status.RestoredAtMs, status.Rehearsal}
 	if c.id != 0 {
 		m.identity.Store(c)
 	}
@@ -42,6 +45,7 @@ func (m *Member) FillHeader(h *metasrvpb.ResponseHeader) {
 	c := m.clusterIdentity()
 	h.ProtocolVersion, h.Member, h.MembersDigest = protocolVersion, m.id, m.announcer.digest.Load()
 	h.ClusterId, h.ClusterIncarnation, h.ClusterGeneration, h.ClusterRestoredAtMs = c.id, c.incarnation, c.generation, c.restoredAtMs
+	h.ClusterRehearsal = c.rehearsal
 }
 
 // protocolVersion is the protocol version in each response header.

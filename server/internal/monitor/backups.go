@@ -13,7 +13,7 @@ const maxListedBackups = 1000
 // BackupStatus describes the backup schedule of this member, in a response with the given header.
 func (m *Monitor) BackupStatus(header *metasrvpb.ResponseHeader) *metasrvpb.GetBackupStatusResponse {
 	resp := &metasrvpb.GetBackupStatusResponse{Header: header}
-	if m.Backups.Store == nil {
+	if m.Backups.Store == nil || m.member.Status().Rehearsal {
 		return resp
 	}
 	resp.Store = strings.ToValidUTF8(m.Backups.Store.String(), "?")

@@ -29,6 +29,9 @@ func (m *Monitor) Notices(now time.Time) (notices []health.Problem) {
 		notices = append(notices, health.BackupOverdue(m.Backups.Store.String(), last))
 	}
 	if t := m.member.Term(); t != nil {
+		if m.member.Status().Rehearsal {
+			notices = append(notices, health.Rehearsal())
+		}
 		if names := t.Restore.RenamedTableNames(m.member.View()); len(names) > 0 {
 			notices = append(notices, health.TablesRenamed(names))
 		}

@@ -87,7 +87,7 @@ func (g *Guard) refuses(stamp *metasrvpb.IncarnationStamp, epoch, storedEpoch ui
 		if stamp.GetIncarnation() == own.GetIncarnation() {
 			return false
 		}
-		if stamp.Compare(own) >= 0 {
+		if stamp.Compare(own) >= 0 || stamp.GetRehearsal() != own.GetRehearsal() {
 			return true
 		}
 	}

@@ -48,6 +48,7 @@ func TestCheck(t *testing.T) {
 		"an unknown order":                     {&node{&stamp{Incarnation: 1, Generation: 1}}, &stamp{Incarnation: 2, Generation: 1}, 5, 5, true},
 		"an earlier restore":                   {&node{restoredAt(2)}, restoredAt(1), 5, 5, false},
 		"an earlier restore with a jump":       {&node{restoredAt(2)}, restoredAt(1), jumped, 5, true},
+		"an earlier rehearsal":                 {&node{restoredAt(2)}, &stamp{Incarnation: 1, RestoredAtMs: 1, Rehearsal: true}, 5, 5, true},
 		"a jump without a stamp":               {&node{}, nil, jumped, 5, true},
 		"a jump without a replica":             {&node{}, nil, jumped, 0, false},
 		"a stamp without a source":             {nil, restoredAt(1), 5, 5, false},

@@ -118,3 +118,16 @@ func TestEveryKindOfRecordHasAName(t *testing.T) {
 		}
 	}
 }
+
+func TestBackupRestoreForwardsRehearsal(t *testing.T) {
+	dir, _ := backupFolder(t)
+	programs := t.TempDir()
+	if err := os.WriteFile(filepath.Join(programs, "metasrv"), []byte("#!/bin/sh\necho \"$@\"\n"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", programs)
+	out, failure, _ := metactl.Run(t, "backup", "restore", dir, "--rehearsal", "--member-id", "r1")
+	if !strings.HasSuffix(out, ".snap --rehearsal --member-id r1\n") {
+		t.Errorf("metasrv got the arguments %q: %s", out, failure)
+	}
+}

@@ -50,8 +50,12 @@ what happens to the old members.`,
 	for _, f := range restoreFlags {
 		flags.String(f.name, "", f.usage)
 	}
+	rehearsal := flags.Bool("rehearsal", false, "create a copy that is safe beside the running cluster")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var passed []string
+		if *rehearsal {
+			passed = append(passed, "--rehearsal")
+		}
 		flags.Visit(func(f *pflag.Flag) {
 			for _, known := range restoreFlags {
 				if f.Name == known.name {

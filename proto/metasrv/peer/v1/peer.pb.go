@@ -1403,8 +1403,11 @@ type HistoryResponse struct {
 	Empty *EmptyMember `protobuf:"bytes,16,opt,name=empty,proto3" json:"empty,omitempty"`
 	// Set with founded_with, if the cluster was bootstrapped with --initial-cluster-state auto.
 	InitialMembers []*InitialMember `protobuf:"bytes,17,rep,name=initial_members,json=initialMembers,proto3" json:"initial_members,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The member's cluster is a rehearsal of a restore. generation is then 0, so that no member of any
+	// release takes the rehearsal for its successor.
+	Rehearsal     bool `protobuf:"varint,18,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HistoryResponse) Reset() {
@@ -1554,6 +1557,13 @@ func (x *HistoryResponse) GetInitialMembers() []*InitialMember {
 		return x.InitialMembers
 	}
 	return nil
+}
+
+func (x *HistoryResponse) GetRehearsal() bool {
+	if x != nil {
+		return x.Rehearsal
+	}
+	return false
 }
 
 // EmptyMember describes a member without data that looks for its cluster.
@@ -3220,7 +3230,7 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\traft_addr\x18\x02 \x01(\tR\braftAddr\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x03 \x01(\x06R\tclusterId\x12 \n" +
-	"\vincarnation\x18\x04 \x01(\x06R\vincarnation\"\x80\x05\n" +
+	"\vincarnation\x18\x04 \x01(\x06R\vincarnation\"\x9e\x05\n" +
 	"\x0fHistoryResponse\x12\x14\n" +
 	"\x05known\x18\x01 \x01(\bR\x05known\x12\x18\n" +
 	"\aremoved\x18\x02 \x01(\bR\aremoved\x12\x1b\n" +
@@ -3242,7 +3252,8 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\tcommitted\x18\x0e \x03(\v2\x1c.metasrv.peer.v1.LogPositionR\tcommitted\x12\x1b\n" +
 	"\ttls_error\x18\x0f \x01(\tR\btlsError\x122\n" +
 	"\x05empty\x18\x10 \x01(\v2\x1c.metasrv.peer.v1.EmptyMemberR\x05empty\x12G\n" +
-	"\x0finitial_members\x18\x11 \x03(\v2\x1e.metasrv.peer.v1.InitialMemberR\x0einitialMembers\"\xe8\x01\n" +
+	"\x0finitial_members\x18\x11 \x03(\v2\x1e.metasrv.peer.v1.InitialMemberR\x0einitialMembers\x12\x1c\n" +
+	"\trehearsal\x18\x12 \x01(\bR\trehearsal\"\xe8\x01\n" +
 	"\vEmptyMember\x12\x1b\n" +
 	"\traft_addr\x18\x01 \x01(\tR\braftAddr\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\x04R\x05nonce\x12#\n" +

@@ -161,6 +161,53 @@ func (x *Quarantine) GetSinceMs() int64 {
 	return 0
 }
 
+// Rehearsal marks a state that was restored as a copy beside the original cluster. Needs cluster
+// version 6.
+type Rehearsal struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The raft and gRPC addresses of the members in the backup. They belong to the original.
+	OriginalAddrs []string `protobuf:"bytes,1,rep,name=original_addrs,json=originalAddrs,proto3" json:"original_addrs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Rehearsal) Reset() {
+	*x = Rehearsal{}
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Rehearsal) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Rehearsal) ProtoMessage() {}
+
+func (x *Rehearsal) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Rehearsal.ProtoReflect.Descriptor instead.
+func (*Rehearsal) Descriptor() ([]byte, []int) {
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Rehearsal) GetOriginalAddrs() []string {
+	if x != nil {
+		return x.OriginalAddrs
+	}
+	return nil
+}
+
 // RemovedMember is the record of a removed member. Its id is never used again.
 type RemovedMember struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -174,7 +221,7 @@ type RemovedMember struct {
 
 func (x *RemovedMember) Reset() {
 	*x = RemovedMember{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[2]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -186,7 +233,7 @@ func (x *RemovedMember) String() string {
 func (*RemovedMember) ProtoMessage() {}
 
 func (x *RemovedMember) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[2]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -199,7 +246,7 @@ func (x *RemovedMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovedMember.ProtoReflect.Descriptor instead.
 func (*RemovedMember) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{2}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *RemovedMember) GetId() string {
@@ -240,7 +287,7 @@ type MemberPlan struct {
 
 func (x *MemberPlan) Reset() {
 	*x = MemberPlan{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[3]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -252,7 +299,7 @@ func (x *MemberPlan) String() string {
 func (*MemberPlan) ProtoMessage() {}
 
 func (x *MemberPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[3]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -265,7 +312,7 @@ func (x *MemberPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberPlan.ProtoReflect.Descriptor instead.
 func (*MemberPlan) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{3}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *MemberPlan) GetPromote() []string {
@@ -302,7 +349,7 @@ type LeaderRecord struct {
 
 func (x *LeaderRecord) Reset() {
 	*x = LeaderRecord{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[4]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -314,7 +361,7 @@ func (x *LeaderRecord) String() string {
 func (*LeaderRecord) ProtoMessage() {}
 
 func (x *LeaderRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[4]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -327,7 +374,7 @@ func (x *LeaderRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderRecord.ProtoReflect.Descriptor instead.
 func (*LeaderRecord) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{4}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *LeaderRecord) GetTerm() uint64 {
@@ -367,7 +414,7 @@ type MemberRecord struct {
 
 func (x *MemberRecord) Reset() {
 	*x = MemberRecord{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[5]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -379,7 +426,7 @@ func (x *MemberRecord) String() string {
 func (*MemberRecord) ProtoMessage() {}
 
 func (x *MemberRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[5]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -392,7 +439,7 @@ func (x *MemberRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRecord.ProtoReflect.Descriptor instead.
 func (*MemberRecord) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{5}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *MemberRecord) GetId() string {
@@ -455,7 +502,7 @@ type SessionRecord struct {
 
 func (x *SessionRecord) Reset() {
 	*x = SessionRecord{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[6]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -467,7 +514,7 @@ func (x *SessionRecord) String() string {
 func (*SessionRecord) ProtoMessage() {}
 
 func (x *SessionRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[6]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -480,7 +527,7 @@ func (x *SessionRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionRecord.ProtoReflect.Descriptor instead.
 func (*SessionRecord) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{6}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SessionRecord) GetOpenedAtMs() uint64 {
@@ -533,7 +580,7 @@ type SessionConfig struct {
 
 func (x *SessionConfig) Reset() {
 	*x = SessionConfig{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[7]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -545,7 +592,7 @@ func (x *SessionConfig) String() string {
 func (*SessionConfig) ProtoMessage() {}
 
 func (x *SessionConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[7]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -558,7 +605,7 @@ func (x *SessionConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionConfig.ProtoReflect.Descriptor instead.
 func (*SessionConfig) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{7}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SessionConfig) GetTtlMs() uint64 {
@@ -596,7 +643,7 @@ type LeaderEstablished struct {
 
 func (x *LeaderEstablished) Reset() {
 	*x = LeaderEstablished{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[8]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -608,7 +655,7 @@ func (x *LeaderEstablished) String() string {
 func (*LeaderEstablished) ProtoMessage() {}
 
 func (x *LeaderEstablished) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[8]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -621,7 +668,7 @@ func (x *LeaderEstablished) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderEstablished.ProtoReflect.Descriptor instead.
 func (*LeaderEstablished) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{8}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *LeaderEstablished) GetTerm() uint64 {
@@ -655,7 +702,7 @@ type PublishMember struct {
 
 func (x *PublishMember) Reset() {
 	*x = PublishMember{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[9]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -667,7 +714,7 @@ func (x *PublishMember) String() string {
 func (*PublishMember) ProtoMessage() {}
 
 func (x *PublishMember) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[9]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -680,7 +727,7 @@ func (x *PublishMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishMember.ProtoReflect.Descriptor instead.
 func (*PublishMember) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{9}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PublishMember) GetMember() *MemberRecord {
@@ -699,7 +746,7 @@ type OpenSession struct {
 
 func (x *OpenSession) Reset() {
 	*x = OpenSession{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[10]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -711,7 +758,7 @@ func (x *OpenSession) String() string {
 func (*OpenSession) ProtoMessage() {}
 
 func (x *OpenSession) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[10]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -724,7 +771,7 @@ func (x *OpenSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSession.ProtoReflect.Descriptor instead.
 func (*OpenSession) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{10}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{11}
 }
 
 // OpenSessionResult is the result of OpenSession.
@@ -737,7 +784,7 @@ type OpenSessionResult struct {
 
 func (x *OpenSessionResult) Reset() {
 	*x = OpenSessionResult{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[11]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -749,7 +796,7 @@ func (x *OpenSessionResult) String() string {
 func (*OpenSessionResult) ProtoMessage() {}
 
 func (x *OpenSessionResult) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[11]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -762,7 +809,7 @@ func (x *OpenSessionResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionResult.ProtoReflect.Descriptor instead.
 func (*OpenSessionResult) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{11}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *OpenSessionResult) GetSession() uint64 {
@@ -782,7 +829,7 @@ type CloseSession struct {
 
 func (x *CloseSession) Reset() {
 	*x = CloseSession{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[12]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -794,7 +841,7 @@ func (x *CloseSession) String() string {
 func (*CloseSession) ProtoMessage() {}
 
 func (x *CloseSession) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[12]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -807,7 +854,7 @@ func (x *CloseSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSession.ProtoReflect.Descriptor instead.
 func (*CloseSession) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{12}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CloseSession) GetSession() uint64 {
@@ -830,7 +877,7 @@ type RemoveMember struct {
 
 func (x *RemoveMember) Reset() {
 	*x = RemoveMember{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[13]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -842,7 +889,7 @@ func (x *RemoveMember) String() string {
 func (*RemoveMember) ProtoMessage() {}
 
 func (x *RemoveMember) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[13]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -855,7 +902,7 @@ func (x *RemoveMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMember.ProtoReflect.Descriptor instead.
 func (*RemoveMember) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{13}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RemoveMember) GetId() string {
@@ -891,7 +938,7 @@ type EndQuarantine struct {
 
 func (x *EndQuarantine) Reset() {
 	*x = EndQuarantine{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[14]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -903,7 +950,7 @@ func (x *EndQuarantine) String() string {
 func (*EndQuarantine) ProtoMessage() {}
 
 func (x *EndQuarantine) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[14]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -916,7 +963,7 @@ func (x *EndQuarantine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndQuarantine.ProtoReflect.Descriptor instead.
 func (*EndQuarantine) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{14}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *EndQuarantine) GetClusterId() uint64 {
@@ -944,7 +991,7 @@ type ExpireSessions struct {
 
 func (x *ExpireSessions) Reset() {
 	*x = ExpireSessions{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[15]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -956,7 +1003,7 @@ func (x *ExpireSessions) String() string {
 func (*ExpireSessions) ProtoMessage() {}
 
 func (x *ExpireSessions) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[15]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -969,7 +1016,7 @@ func (x *ExpireSessions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireSessions.ProtoReflect.Descriptor instead.
 func (*ExpireSessions) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{15}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ExpireSessions) GetSessions() []*SessionUse {
@@ -991,7 +1038,7 @@ type SessionUse struct {
 
 func (x *SessionUse) Reset() {
 	*x = SessionUse{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[16]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1003,7 +1050,7 @@ func (x *SessionUse) String() string {
 func (*SessionUse) ProtoMessage() {}
 
 func (x *SessionUse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[16]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1016,7 +1063,7 @@ func (x *SessionUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionUse.ProtoReflect.Descriptor instead.
 func (*SessionUse) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{16}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SessionUse) GetSession() uint64 {
@@ -1044,7 +1091,7 @@ type ExpireSessionsResult struct {
 
 func (x *ExpireSessionsResult) Reset() {
 	*x = ExpireSessionsResult{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[17]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1056,7 +1103,7 @@ func (x *ExpireSessionsResult) String() string {
 func (*ExpireSessionsResult) ProtoMessage() {}
 
 func (x *ExpireSessionsResult) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[17]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1069,7 +1116,7 @@ func (x *ExpireSessionsResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireSessionsResult.ProtoReflect.Descriptor instead.
 func (*ExpireSessionsResult) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{17}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ExpireSessionsResult) GetExpired() uint64 {
@@ -1091,7 +1138,7 @@ type ConfigureSessions struct {
 
 func (x *ConfigureSessions) Reset() {
 	*x = ConfigureSessions{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[18]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1103,7 +1150,7 @@ func (x *ConfigureSessions) String() string {
 func (*ConfigureSessions) ProtoMessage() {}
 
 func (x *ConfigureSessions) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[18]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1116,7 +1163,7 @@ func (x *ConfigureSessions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureSessions.ProtoReflect.Descriptor instead.
 func (*ConfigureSessions) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{18}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ConfigureSessions) GetTtlMs() uint64 {
@@ -1146,7 +1193,7 @@ type SetClusterVersion struct {
 
 func (x *SetClusterVersion) Reset() {
 	*x = SetClusterVersion{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[19]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1158,7 +1205,7 @@ func (x *SetClusterVersion) String() string {
 func (*SetClusterVersion) ProtoMessage() {}
 
 func (x *SetClusterVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[19]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1171,7 +1218,7 @@ func (x *SetClusterVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetClusterVersion.ProtoReflect.Descriptor instead.
 func (*SetClusterVersion) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{19}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SetClusterVersion) GetVersion() uint32 {
@@ -1208,7 +1255,9 @@ const file_metasrv_storage_v1_system_proto_rawDesc = "" +
 	"\n" +
 	"Quarantine\x12\x16\n" +
 	"\x06origin\x18\x01 \x01(\tR\x06origin\x12\x19\n" +
-	"\bsince_ms\x18\x02 \x01(\x03R\asinceMs\"`\n" +
+	"\bsince_ms\x18\x02 \x01(\x03R\asinceMs\"2\n" +
+	"\tRehearsal\x12%\n" +
+	"\x0eoriginal_addrs\x18\x01 \x03(\tR\roriginalAddrs\"`\n" +
 	"\rRemovedMember\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1b\n" +
 	"\traft_addr\x18\x02 \x01(\tR\braftAddr\x12\"\n" +
@@ -1290,34 +1339,35 @@ func file_metasrv_storage_v1_system_proto_rawDescGZIP() []byte {
 	return file_metasrv_storage_v1_system_proto_rawDescData
 }
 
-var file_metasrv_storage_v1_system_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_metasrv_storage_v1_system_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_metasrv_storage_v1_system_proto_goTypes = []any{
 	(*ClusterRecord)(nil),        // 0: metasrv.storage.v1.ClusterRecord
 	(*Quarantine)(nil),           // 1: metasrv.storage.v1.Quarantine
-	(*RemovedMember)(nil),        // 2: metasrv.storage.v1.RemovedMember
-	(*MemberPlan)(nil),           // 3: metasrv.storage.v1.MemberPlan
-	(*LeaderRecord)(nil),         // 4: metasrv.storage.v1.LeaderRecord
-	(*MemberRecord)(nil),         // 5: metasrv.storage.v1.MemberRecord
-	(*SessionRecord)(nil),        // 6: metasrv.storage.v1.SessionRecord
-	(*SessionConfig)(nil),        // 7: metasrv.storage.v1.SessionConfig
-	(*LeaderEstablished)(nil),    // 8: metasrv.storage.v1.LeaderEstablished
-	(*PublishMember)(nil),        // 9: metasrv.storage.v1.PublishMember
-	(*OpenSession)(nil),          // 10: metasrv.storage.v1.OpenSession
-	(*OpenSessionResult)(nil),    // 11: metasrv.storage.v1.OpenSessionResult
-	(*CloseSession)(nil),         // 12: metasrv.storage.v1.CloseSession
-	(*RemoveMember)(nil),         // 13: metasrv.storage.v1.RemoveMember
-	(*EndQuarantine)(nil),        // 14: metasrv.storage.v1.EndQuarantine
-	(*ExpireSessions)(nil),       // 15: metasrv.storage.v1.ExpireSessions
-	(*SessionUse)(nil),           // 16: metasrv.storage.v1.SessionUse
-	(*ExpireSessionsResult)(nil), // 17: metasrv.storage.v1.ExpireSessionsResult
-	(*ConfigureSessions)(nil),    // 18: metasrv.storage.v1.ConfigureSessions
-	(*SetClusterVersion)(nil),    // 19: metasrv.storage.v1.SetClusterVersion
+	(*Rehearsal)(nil),            // 2: metasrv.storage.v1.Rehearsal
+	(*RemovedMember)(nil),        // 3: metasrv.storage.v1.RemovedMember
+	(*MemberPlan)(nil),           // 4: metasrv.storage.v1.MemberPlan
+	(*LeaderRecord)(nil),         // 5: metasrv.storage.v1.LeaderRecord
+	(*MemberRecord)(nil),         // 6: metasrv.storage.v1.MemberRecord
+	(*SessionRecord)(nil),        // 7: metasrv.storage.v1.SessionRecord
+	(*SessionConfig)(nil),        // 8: metasrv.storage.v1.SessionConfig
+	(*LeaderEstablished)(nil),    // 9: metasrv.storage.v1.LeaderEstablished
+	(*PublishMember)(nil),        // 10: metasrv.storage.v1.PublishMember
+	(*OpenSession)(nil),          // 11: metasrv.storage.v1.OpenSession
+	(*OpenSessionResult)(nil),    // 12: metasrv.storage.v1.OpenSessionResult
+	(*CloseSession)(nil),         // 13: metasrv.storage.v1.CloseSession
+	(*RemoveMember)(nil),         // 14: metasrv.storage.v1.RemoveMember
+	(*EndQuarantine)(nil),        // 15: metasrv.storage.v1.EndQuarantine
+	(*ExpireSessions)(nil),       // 16: metasrv.storage.v1.ExpireSessions
+	(*SessionUse)(nil),           // 17: metasrv.storage.v1.SessionUse
+	(*ExpireSessionsResult)(nil), // 18: metasrv.storage.v1.ExpireSessionsResult
+	(*ConfigureSessions)(nil),    // 19: metasrv.storage.v1.ConfigureSessions
+	(*SetClusterVersion)(nil),    // 20: metasrv.storage.v1.SetClusterVersion
 }
 var file_metasrv_storage_v1_system_proto_depIdxs = []int32{
 	1,  // 0: metasrv.storage.v1.ClusterRecord.quarantine:type_name -> metasrv.storage.v1.Quarantine
-	5,  // 1: metasrv.storage.v1.LeaderEstablished.member:type_name -> metasrv.storage.v1.MemberRecord
-	5,  // 2: metasrv.storage.v1.PublishMember.member:type_name -> metasrv.storage.v1.MemberRecord
-	16, // 3: metasrv.storage.v1.ExpireSessions.sessions:type_name -> metasrv.storage.v1.SessionUse
+	6,  // 1: metasrv.storage.v1.LeaderEstablished.member:type_name -> metasrv.storage.v1.MemberRecord
+	6,  // 2: metasrv.storage.v1.PublishMember.member:type_name -> metasrv.storage.v1.MemberRecord
+	17, // 3: metasrv.storage.v1.ExpireSessions.sessions:type_name -> metasrv.storage.v1.SessionUse
 	4,  // [4:4] is the sub-list for method output_type
 	4,  // [4:4] is the sub-list for method input_type
 	4,  // [4:4] is the sub-list for extension type_name
@@ -1336,7 +1386,7 @@ func file_metasrv_storage_v1_system_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_storage_v1_system_proto_rawDesc), len(file_metasrv_storage_v1_system_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   20,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
