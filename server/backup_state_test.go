@@ -18,6 +18,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/machine"
+	"github.com/metasrv/metasrv/raftfsm/memnet"
 	"github.com/metasrv/metasrv/raftfsm/snapshot"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
@@ -262,10 +263,20 @@ func restoreMember(t *testing.T, file string, change ...func(*Config)) *testMemb
 	for _, c := range change {
 		c(&cfg)
 	}
-	if _, err := Restore(&cfg, file); err != nil {
+	if err := restoreAlone(&cfg, file); err != nil {
 		t.Fatal(err)
 	}
 	return startReal(t, cfg)
+}
+
+// restoreAlone is Restore on an empty network, so it doesn't probe the hosts that a golden state
+// names as its members.
+func restoreAlone(cfg *Config, file string) error {
+	network := cfg.Network
+	defer func() { cfg.Network = network }()
+	cfg.Network = new(memnet.Net).Host("10.0.0.1")
+	_, err := Restore(cfg, file)
+	return err
 }
 
 // addOpenWork adds records that end with a restore: a session, a lock, an election, a procedure, a

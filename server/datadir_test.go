@@ -67,7 +67,7 @@ func TestRestoredFolderBelongsToItsMember(t *testing.T) {
 	t.Parallel()
 	cfg := testConfig(t)
 	cfg.NodeID, cfg.RaftAddr = "r1", freeAddr(t)
-	if _, err := Restore(&cfg, filepath.Join("..", "raftfsm", "testdata", "golden", "v3", "snapshot.bin")); err != nil {
+	if err := restoreAlone(&cfg, filepath.Join("..", "raftfsm", "testdata", "golden", "v3", "snapshot.bin")); err != nil {
 		t.Fatal(err)
 	}
 	other := cfg

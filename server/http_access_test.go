@@ -101,8 +101,7 @@ func TestAnUpgradeOpensNothingToLocalTunnels(t *testing.T) {
 	for name, create := range map[string]func(*Config) error{
 		"bootstrapped": func(*Config) error { return nil },
 		"restored": func(cfg *Config) error {
-			_, err := Restore(cfg, filepath.Join("..", "raftfsm", "testdata", "golden", "v3", "snapshot.bin"))
-			return err
+			return restoreAlone(cfg, filepath.Join("..", "raftfsm", "testdata", "golden", "v3", "snapshot.bin"))
 		},
 	} {
 		cfg := testConfig(t)

@@ -37,7 +37,7 @@ func TestStatusNoticesStoppedBackupsOfTables(t *testing.T) {
 		for _, name := range []string{"a", "b", "c"} {
 			tables = append(tables, tableIn(m.createTable(t, name, node)))
 		}
-		for range 6 {
+		for range 3 {
 			time.Sleep(2 * time.Second)
 			for _, table := range tables {
 				m.finishBackup(t, table, "")

@@ -1,18 +1,35 @@
 package main
 
 import (
+	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/metasrv/metasrv/internal/devtools/membertest"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/server"
 )
 
+// backUpStoppedMember returns a backup whose only member had a loopback address. A restore probes it.
+func backUpStoppedMember(t *testing.T) string {
+	member := membertest.Start(t, membertest.SocketConfig(t))
+	var backup bytes.Buffer
+	path := filepath.Join(t.TempDir(), "backup.snap")
+	if err := errors.Join(member.Node().Snapshot().Write(&backup), member.Close()); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(path, backup.Bytes(), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
 // The commands that restore prints work as they are printed.
 func TestAdviceAfterRestore(t *testing.T) {
-	backup := filepath.Join("..", "..", "raftfsm", "testdata", "golden", "v3", "snapshot.bin")
+	backup := backUpStoppedMember(t)
 	folder := filepath.Join(t.TempDir(), "m1")
 	restore := func(more ...string) (stdout string) {
 		t.Helper()

@@ -31,6 +31,8 @@ func (m *Monitor) Notices(now time.Time) (notices []health.Problem) {
 	if t := m.member.Term(); t != nil {
 		if m.member.Status().Rehearsal {
 			notices = append(notices, health.Rehearsal())
+		} else {
+			notices = append(notices, tableBackupNotices(m.member.View(), now)...)
 		}
 		if names := t.Restore.RenamedTableNames(m.member.View()); len(names) > 0 {
 			notices = append(notices, health.TablesRenamed(names))
@@ -54,7 +56,6 @@ func (m *Monitor) Notices(now time.Time) (notices []health.Problem) {
 		notices = slices.Concat(notices, rollbackNotices(nodes), servingNotices(t.Tracker.Suspects(), now), zoneNotices(m.member.View(), nodes))
 		notices = slices.Concat(notices, blockedNotices(m.member.View(), t.Tracker), copyNotices(m.member.View(), t.Tracker))
 		notices = append(notices, dataVersionNotices(nodes)...)
-		notices = append(notices, tableBackupNotices(m.member.View(), now)...)
 		notices = append(notices, refusedSenderNotices(t.Tracker.Suspects().RefusedSenders(now), m.member.Status().Incarnation)...)
 		if nodes = slices.DeleteFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.Implausible == "" }); len(nodes) > 0 {
 			notices = append(notices, health.ImplausibleNodeStats(nodes[0].ID, nodes[0].Implausible, len(nodes)-1))
