@@ -181,7 +181,7 @@ func TestChangedManifest(t *testing.T) {
 
 func TestVerifyNamesEachDamagedPart(t *testing.T) {
 	withEachStore(t, func(t *testing.T, store Store) {
-		b := save(t, store, orders, 0, origin{}, slices.Repeat([][]byte{make([]byte, 1<<20)}, 8)...)
+		b := save(t, store, orders, 0, origin{}, slices.Repeat([][]byte{make([]byte, 1<<20)}, 4)...)
 		parts := b.Manifest.GetRegions()[0].GetParts()
 		if len(parts) != 2 || parts[0].GetSizeBytes() != partBytes {
 			t.Fatalf("parts: %v", parts)

@@ -17,7 +17,7 @@ import (
 
 const (
 	// partBytes is the size of the files with a region's snapshot.
-	partBytes = 8 << 20
+	partBytes = 4 << 20
 	// A request to the store is made storeAttempts times. Its timeout and the pause after it begin
 	// with these values, and double each time.
 	storeAttempts     = 6

@@ -48,7 +48,7 @@ type Options struct {
 	// BytesPerSecond limits the rate of all regions together. 0: no limit.
 	BytesPerSecond uint64
 	// Parallel is the number of regions or replicas that are copied at a time. Each takes about
-	// 25 MiB of memory. The default is DefaultParallel.
+	// 20 MiB of memory. The default is DefaultParallel.
 	Parallel int
 	// OnProgress is called after each step. The calls don't overlap, and must be quick. It may be nil.
 	OnProgress func(Progress)
