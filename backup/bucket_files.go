@@ -52,7 +52,7 @@ func (b bucketFiles) Get(ctx context.Context, name string) ([]byte, error) {
 		return nil, classify(b.AnnotateError(err))
 	}
 	object := download{object: body, timeout: readTimeout, abort: abort}
-	defer object.Close()
+	defer func() { _ = object.Close() }() // read-only, so the error doesn't matter
 	content := bytes.NewBuffer(make([]byte, 0, min(max(0, info.Size), maxBufferedBytes)+bytes.MinRead))
 	_, err = content.ReadFrom(object)
 	return content.Bytes(), b.AnnotateError(err)

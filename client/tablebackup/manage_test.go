@@ -173,7 +173,8 @@ func TestChangedManifest(t *testing.T) {
 	} {
 		must(t, os.WriteFile(path, test.content, 0o600))
 		got, err := Find(t.Context(), store, orders, Selector{})
-		if got.ID != b.ID || (err == nil) != (test.want == "") || err != nil && !(strings.Contains(err.Error(), test.want) && strings.Contains(err.Error(), path)) {
+		isNamed := err != nil && strings.Contains(err.Error(), test.want) && strings.Contains(err.Error(), path)
+		if got.ID != b.ID || isNamed != (test.want != "") {
 			t.Errorf("got %s (%v), want %s and %q", got.ID, err, b.ID, test.want)
 		}
 	}

@@ -25,18 +25,19 @@ const (
 	maxPlacements = 3
 	// maxCommits is how often a commit is tried, if datanodes have restarted since their imports.
 	maxCommits = 10
-	// startupTime is how long a new cluster may take to raise its version and hear from its datanodes.
+	// startupTime is how long a new cluster may take to raise its version and hear from its
+	// datanodes.
 	startupTime = 5 * time.Second
 )
 
 // RestoreOptions describes the table that a restore makes. Its zero value is valid.
 type RestoreOptions struct {
 	Options
-	// As is the name of the new table. The default is the name in the backup. Its catalog and schema
-	// are created if needed.
+	// As is the name of the new table. The default is the name in the backup. Its catalog and
+	// schema are created if needed.
 	As metasrv.TableName
-	// Replicas is the number of replicas of each region. The default is that of the backup, or fewer
-	// with a warning if the cluster has too few datanodes.
+	// Replicas is the number of replicas of each region. The default is that of the backup, or
+	// fewer with a warning if the cluster has too few datanodes.
 	Replicas uint32
 	// Storage is where the datanodes keep the table. The default is that of the backup. Only the
 	// backup of a StateMachine can change it.

@@ -26,7 +26,8 @@ const (
 	maxPause = 2 * time.Second
 	// warningInterval is the least time between two warnings about failed tasks.
 	warningInterval = 15 * time.Second
-	// firstSilence is how long a datanode may take for one step. It doubles each time that it expires.
+	// firstSilence is how long a datanode may take for one step. It doubles each time that it
+	// expires.
 	firstSilence = time.Minute
 )
 

@@ -50,7 +50,8 @@ type Options struct {
 	// Parallel is the number of regions or replicas that are copied at a time. Each takes about
 	// 20 MiB of memory. The default is DefaultParallel.
 	Parallel int
-	// OnProgress is called after each step. The calls don't overlap, and must be quick. It may be nil.
+	// OnProgress is called after each step. The calls don't overlap, and must be quick. It may be
+	// nil.
 	OnProgress func(Progress)
 	// OnWarning gets what an operator should know, although the work goes on. It may be nil.
 	OnWarning func(message string)
@@ -71,8 +72,8 @@ type Client struct {
 	nodes    *conns.Pool
 }
 
-// New returns a Client. options apply to the connections to datanodes, which have no TLS by default:
-// see nodetls.Dialer. Close the Client before c.
+// New returns a Client. options apply to the connections to datanodes, which have no TLS by
+// default: see nodetls.Dialer. Close the Client before c.
 func New(c *client.Client, options ...grpc.DialOption) *Client {
 	defaults := []grpc.DialOption{
 		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy(),

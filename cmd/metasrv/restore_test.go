@@ -13,7 +13,8 @@ import (
 	"github.com/metasrv/metasrv/server"
 )
 
-// backUpStoppedMember returns a backup whose only member had a loopback address. A restore probes it.
+// backUpStoppedMember returns a backup whose only member had a loopback address. A restore probes
+// it.
 func backUpStoppedMember(t *testing.T) string {
 	member := membertest.Start(t, membertest.SocketConfig(t))
 	var backup bytes.Buffer

@@ -133,7 +133,8 @@ func (s *backupService) export(route *datanode.Route, stream datanodepb.Backup_E
 	}
 	call.endWith(export.serving, errClosed)
 
-	// The program writes to a pipe, so that it never waits for a slow caller once the call has ended.
+	// The program writes to a pipe, so that it never waits for a slow caller once the call has
+	// ended.
 	snapshot, program := io.Pipe()
 	context.AfterFunc(call.ctx, func() { _ = program.CloseWithError(context.Cause(call.ctx)) }) // it never fails
 	go func() { _ = program.CloseWithError(export.write(program)) }()

@@ -97,7 +97,7 @@ func (f *copyFlags) withClient(ctx context.Context, env *ctl.Env, use func(conte
 	}
 	return env.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 		backups := tablebackup.New(c, options...)
-		defer backups.Close()
+		defer func() { _ = backups.Close() }() // its calls have ended
 		return use(ctx, c, backups)
 	})
 }
