@@ -1,7 +1,9 @@
 package backup
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -23,7 +25,42 @@ func (f folderFiles) path(name string) (string, error) {
 	return filepath.Join(f.dir, filepath.FromSlash(name)), nil
 }
 
-func (f folderFiles) Put(_ context.Context, name string, content []byte) error {
+// interruptible returns when ctx ends, even if call hangs, as it may on a network drive.
+func interruptible[T any](ctx context.Context, call func() (T, error)) (none T, _ error) {
+	var result T
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		result, err = call()
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return result, err
+	case <-ctx.Done():
+		return none, context.Cause(ctx)
+	}
+}
+
+func (f folderFiles) Put(ctx context.Context, name string, content []byte) error {
+	_, err := interruptible(ctx, func() (struct{}, error) { return struct{}{}, f.put(ctx, name, content) })
+	return err
+}
+
+func (f folderFiles) Get(ctx context.Context, name string) ([]byte, error) {
+	return interruptible(ctx, func() ([]byte, error) { return f.get(name) })
+}
+
+func (f folderFiles) List(ctx context.Context, folder string) ([]string, error) {
+	return interruptible(ctx, func() ([]string, error) { return f.list(folder) })
+}
+
+func (f folderFiles) Delete(ctx context.Context, name string) error {
+	_, err := interruptible(ctx, func() (struct{}, error) { return struct{}{}, f.delete(name) })
+	return err
+}
+
+func (f folderFiles) put(ctx context.Context, name string, content []byte) error {
 	target, err := f.path(name)
 	if err != nil {
 		return err
@@ -31,8 +68,8 @@ func (f folderFiles) Put(_ context.Context, name string, content []byte) error {
 	if err := f.makeFolder(filepath.Dir(target)); err != nil {
 		return f.annotateError(err)
 	}
-	temp := target + ".tmp"
-	err = writeSynced(temp, content)
+	temp := target + "." + rand.Text()[:8] + ".tmp"
+	err = cmp.Or(writeSynced(temp, content), ctx.Err()) // after an interruption, content may have changed
 	if err == nil {
 		err = os.Rename(temp, target)
 	}
@@ -44,7 +81,7 @@ func (f folderFiles) Put(_ context.Context, name string, content []byte) error {
 }
 
 func writeSynced(path string, content []byte) error {
-	file, err := os.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
+	file, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
@@ -70,7 +107,7 @@ func (f folderFiles) makeFolder(dir string) error {
 	return syncFolder(parent)
 }
 
-func (f folderFiles) Get(_ context.Context, name string) ([]byte, error) {
+func (f folderFiles) get(name string) ([]byte, error) {
 	path, err := f.path(name)
 	if err != nil {
 		return nil, err
@@ -78,7 +115,7 @@ func (f folderFiles) Get(_ context.Context, name string) ([]byte, error) {
 	return os.ReadFile(path)
 }
 
-func (f folderFiles) List(_ context.Context, folder string) ([]string, error) {
+func (f folderFiles) list(folder string) ([]string, error) {
 	path, err := f.path(folder)
 	if err != nil {
 		return nil, err
@@ -100,7 +137,7 @@ func (f folderFiles) List(_ context.Context, folder string) ([]string, error) {
 	return names, err
 }
 
-func (f folderFiles) Delete(_ context.Context, name string) error {
+func (f folderFiles) delete(name string) error {
 	path, err := f.path(name)
 	if err != nil {
 		return err

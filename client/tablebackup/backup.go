@@ -3,7 +3,9 @@ package tablebackup
 import (
 	"context"
 	"errors"
+	"hash/crc32"
 	"io"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -18,6 +20,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
+// discardTimeout limits the deletion of a failed backup.
+const discardTimeout = 5 * time.Minute
+
 // Backup saves a table to store, while the table takes writes. The backup has every write that was
 // acknowledged before the call, and one state of each region. Different regions may be from
 // different moments.
@@ -25,7 +30,7 @@ import (
 // Backup goes on through failovers, moves, splits and merges. It fails if it has made no progress
 // for two minutes. After an error, the store has nothing that List would return.
 func (c *Client) Backup(ctx context.Context, table metasrv.TableName, store Store, options Options) (Backup, error) {
-	job := &backupJob{Client: c, files: files{store}, meter: newMeter(options), backup: newBackup(table), saved: map[metasrv.RegionID]*datanodepb.RegionBackup{}}
+	job := &backupJob{Client: c, files: files{store}, meter: newMeter(options), backup: newBackup(table)}
 	begun, err := c.metasrv.TableBackups().BeginBackup(ctx, &metasrvpb.BeginTableBackupRequest{TableName: nameToProto(table), Location: store.String()})
 	if err != nil {
 		return Backup{}, explainOldMetasrv(err)
@@ -33,9 +38,9 @@ func (c *Client) Backup(ctx context.Context, table metasrv.TableName, store Stor
 	tableID := begun.GetTableRoute().GetTable().GetId()
 	err = job.run(ctx, begun, options)
 
-	ctx, cancel := forCleanup(ctx)
+	recording, cancel := forCleanup(ctx)
 	defer cancel()
-	_, unrecorded := c.metasrv.TableBackups().FinishBackup(ctx, &metasrvpb.FinishTableBackupRequest{
+	_, unrecorded := c.metasrv.TableBackups().FinishBackup(recording, &metasrvpb.FinishTableBackupRequest{
 		TableName: nameToProto(table), TableId: tableID, BackupId: job.backup.ID, Location: store.String(), SizeBytes: job.backup.Bytes(), Error: shorten(err),
 	})
 	if err != nil {
@@ -75,6 +80,10 @@ func (j *backupJob) run(ctx context.Context, begun *metasrvpb.BeginTableBackupRe
 	if _, err := j.files.list(ctx, j.backup.partsFolder()); err != nil { // before any datanode works
 		return err
 	}
+	if err := j.files.deleteLeftovers(ctx, folderOf(j.backup.Table)); err != nil {
+		options.warn("the files of an interrupted backup were not deleted: %v", err)
+	}
+	j.saved = map[metasrv.RegionID]*datanodepb.RegionBackup{}
 	j.route = begun.GetTableRoute()
 	j.peers = begun.GetPeers()
 	isFirst := true
@@ -92,6 +101,7 @@ func (j *backupJob) run(ctx context.Context, begun *metasrvpb.BeginTableBackupRe
 	}
 	manifest := j.describe()
 	manifest.ClusterIncarnation = incarnation
+	manifest.Rehearsal = begun.GetHeader().GetClusterRehearsal()
 	manifest.Replicas = begun.GetReplicas()
 	manifest.MinInSyncReplicas = begun.GetMinInSyncReplicas()
 	manifest.UncleanFailover = begun.GetUncleanFailover()
@@ -176,6 +186,9 @@ func (j *backupJob) saveSnapshot(ctx context.Context, w *watchdog, stream datano
 		if err != nil {
 			return err
 		}
+		if crc32.Checksum(resp.GetData(), crc32.MakeTable(crc32.Castagnoli)) != resp.GetCrc32C() {
+			return metasrv.ErrNotReady.With("a part of the snapshot has arrived with a wrong checksum")
+		}
 		if resp.GetInfo() != nil {
 			parts.region.Info = resp.GetInfo()
 		}
@@ -234,17 +247,25 @@ func (j *backupJob) checkParts(ctx context.Context) error {
 			delete(unused, part.GetName())
 		}
 	}
-	for name := range unused {
-		_ = j.files.store.Delete(ctx, folder+name) // otherwise it goes with the backup
-	}
+	_ = j.files.deleteAll(ctx, folder, slices.Collect(maps.Keys(unused))) // otherwise they go with the backup
 	return nil
 }
 
-// discard deletes what a failed backup has stored. If that fails too, Prune deletes it later.
+// discard deletes what a failed backup has stored. After an interruption, it has little time. What
+// stays is deleted as a leftover.
 func (j *backupJob) discard(ctx context.Context) {
+	timeout := discardTimeout
+	if ctx.Err() != nil {
+		timeout = cleanupTimeout
+	}
+	limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
+	defer cancel()
+	if ctx.Err() == nil {
+		defer context.AfterFunc(ctx, cancel)()
+	}
 	if j.backup.Manifest != nil { // its request may have failed after it took effect
-		_ = Delete(ctx, j.files.store, j.backup)
+		_ = Delete(limited, j.files.store, j.backup)
 		return
 	}
-	_ = j.files.deleteFolder(ctx, j.backup.partsFolder())
+	_ = j.files.deleteFolder(limited, j.backup.partsFolder())
 }

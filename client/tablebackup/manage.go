@@ -13,20 +13,20 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// leftoverAge is the age from which the parts of a backup without a manifest count as left over.
+// leftoverAge is how long after its last part a backup without a manifest counts as interrupted.
 const leftoverAge = 24 * time.Hour
 
 // ErrNoBackup means that a store has no complete backup that fits.
 var ErrNoBackup = errors.New("no such backup")
 
-// entries returns the backups in a table's folder whose entry has the given suffix, the oldest
-// first. It reads no manifests.
-func (f files) entries(ctx context.Context, table metasrv.TableName, folder, suffix string) ([]Backup, error) {
+// entries returns the complete backups in a table's folder, the oldest first. It reads no
+// manifests.
+func (f files) entries(ctx context.Context, table metasrv.TableName, folder string) ([]Backup, error) {
 	names, err := f.list(ctx, folder)
 	slices.Sort(names)
 	var backups []Backup
 	for _, name := range names {
-		id, hasSuffix := strings.CutSuffix(name, suffix)
+		id, hasSuffix := strings.CutSuffix(name, manifestSuffix)
 		if b, ok := backupNamed(table, id); ok && hasSuffix {
 			backups = append(backups, b)
 		}
@@ -38,17 +38,14 @@ func (f files) entries(ctx context.Context, table metasrv.TableName, folder, suf
 // is known neither from its folder nor from a manifest, Tables returns the others and an error.
 func Tables(ctx context.Context, store Store) ([]metasrv.TableName, error) {
 	f := files{store}
-	folders, err := f.list(ctx, tablesFolder)
+	folders, err := f.tableFolders(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var tables []metasrv.TableName
 	var unknown error
 	for _, folder := range folders {
-		if !strings.HasSuffix(folder, "/") {
-			continue
-		}
-		table, err := f.tableIn(ctx, tablesFolder+folder)
+		table, err := f.tableIn(ctx, folder)
 		switch {
 		case errors.Is(err, ErrDamaged), errors.Is(err, errNewerBackup):
 			unknown = errors.Join(unknown, err)
@@ -62,10 +59,20 @@ func Tables(ctx context.Context, store Store) ([]metasrv.TableName, error) {
 	return tables, unknown
 }
 
+func (f files) tableFolders(ctx context.Context) (folders []string, err error) {
+	names, err := f.list(ctx, tablesFolder)
+	for _, name := range names {
+		if strings.HasSuffix(name, "/") {
+			folders = append(folders, tablesFolder+name)
+		}
+	}
+	return folders, err
+}
+
 // tableIn returns the table whose backups are in a folder.
 func (f files) tableIn(ctx context.Context, folder string) (metasrv.TableName, error) {
 	table, _ := metasrv.ParseTableName(strings.TrimSuffix(strings.TrimPrefix(folder, tablesFolder), "/")) // checked below
-	backups, err := f.entries(ctx, table, folder, manifestSuffix)
+	backups, err := f.entries(ctx, table, folder)
 	if err != nil || len(backups) > 0 && folderOf(table) == folder {
 		return table, err
 	}
@@ -78,7 +85,7 @@ func (f files) tableIn(ctx context.Context, folder string) (metasrv.TableName, e
 		case failure == nil && folderOf(table) == folder:
 			return table, nil
 		case failure == nil:
-			err = f.damaged(name, "the file belongs into the folder %s", folderOf(table))
+			err = f.damaged(name, "the file belongs in the folder %s", folderOf(table))
 		case !isGone(failure):
 			err = failure
 		}
@@ -89,7 +96,7 @@ func (f files) tableIn(ctx context.Context, folder string) (metasrv.TableName, e
 // List returns the complete backups of a table, the oldest first. It checks only their manifests.
 func List(ctx context.Context, store Store, table metasrv.TableName) ([]Backup, error) {
 	f := files{store}
-	found, err := f.entries(ctx, table, folderOf(table), manifestSuffix)
+	found, err := f.entries(ctx, table, folderOf(table))
 	if err != nil {
 		return nil, err
 	}
@@ -109,7 +116,7 @@ func List(ctx context.Context, store Store, table metasrv.TableName) ([]Backup, 
 
 // Selector chooses among the backups of a table. Its zero value chooses the latest one.
 type Selector struct {
-	// ID names one backup.
+	// ID names one backup. Only so can a backup of a rehearsal be chosen.
 	ID string
 	// Before chooses the latest backup that was complete before that time. So the backup has no
 	// write that was made later.
@@ -120,7 +127,7 @@ type Selector struct {
 // damaged, Find returns that error, and not an older backup.
 func Find(ctx context.Context, store Store, table metasrv.TableName, selector Selector) (Backup, error) {
 	f := files{store}
-	found, err := f.entries(ctx, table, folderOf(table), manifestSuffix)
+	found, err := f.entries(ctx, table, folderOf(table))
 	if err != nil {
 		return Backup{}, err
 	}
@@ -134,6 +141,7 @@ func Find(ctx context.Context, store Store, table metasrv.TableName, selector Se
 		case isGone(err):
 		case err != nil || b.Err != nil:
 			return b, errors.Join(err, b.Err)
+		case selector.ID == "" && b.Manifest.GetRehearsal():
 		case !limited || b.Manifest.GetCompletedAtMs() < selector.Before.UnixMilli():
 			return b, nil
 		}
@@ -141,10 +149,13 @@ func Find(ctx context.Context, store Store, table metasrv.TableName, selector Se
 	switch {
 	case len(found) == 0:
 		return Backup{}, fmt.Errorf("%w: %s has no complete backup of table %s", ErrNoBackup, store, table)
+	case selector.ID == "" && !limited:
+		return Backup{}, fmt.Errorf("%w: %s has only backups of table %s from rehearsals, which must be named", ErrNoBackup, store, table)
 	case selector.ID != "":
 		return Backup{}, fmt.Errorf("%w: %s has no backup %s of table %s", ErrNoBackup, store, selector.ID, table)
 	}
-	return Backup{}, fmt.Errorf("%w: in %s, no backup of table %s was complete before %s", ErrNoBackup, store, table, selector.Before.UTC().Format(time.RFC3339))
+	before := selector.Before.UTC().Format(time.RFC3339)
+	return Backup{}, fmt.Errorf("%w: in %s, no backup of table %s was complete before %s", ErrNoBackup, store, table, before)
 }
 
 // Verify reads all files of a backup, and checks their checksums. The error names each file that is
@@ -193,16 +204,10 @@ type origin struct{ cluster, incarnation uint64 }
 
 // Prune keeps the last keep backups of a table from each cluster, and deletes the others, which it
 // returns. So neither a new cluster nor a copy deletes the backups of the original. Backups whose
-// manifests can't be read are kept, and don't count. Prune also deletes what interrupted backups
-// have left, a day after they began.
+// manifests can't be read are kept, and don't count.
 func Prune(ctx context.Context, store Store, table metasrv.TableName, keep int) (deleted []Backup, err error) {
 	if keep < 1 {
 		return nil, metasrv.InvalidArgument("keep", "must be at least 1")
-	}
-	f := files{store}
-	folders, err := f.entries(ctx, table, folderOf(table), "/")
-	if err != nil {
-		return nil, err
 	}
 	backups, err := List(ctx, store, table)
 	if err != nil {
@@ -220,14 +225,48 @@ func Prune(ctx context.Context, store Store, table metasrv.TableName, keep int) 
 		}
 		deleted = append(deleted, b)
 	}
-	for _, b := range folders {
-		isComplete := slices.ContainsFunc(backups, func(complete Backup) bool { return complete.ID == b.ID })
-		if isComplete || time.Since(b.Time) < leftoverAge {
+	return deleted, nil
+}
+
+// DeleteLeftovers deletes the files of backups that were interrupted a day or more ago. Each backup
+// does that for its own table.
+func DeleteLeftovers(ctx context.Context, store Store) error {
+	f := files{store}
+	folders, err := f.tableFolders(ctx)
+	for _, folder := range folders {
+		err = errors.Join(err, f.deleteLeftovers(ctx, folder))
+	}
+	return err
+}
+
+// deleteLeftovers is DeleteLeftovers for the folder of one table.
+func (f files) deleteLeftovers(ctx context.Context, folder string) error {
+	names, err := f.list(ctx, folder)
+	if err != nil {
+		return err
+	}
+	slices.Sort(names)
+	isRecent := func(t time.Time) bool { return time.Since(t) < leftoverAge }
+	for _, name := range names {
+		id, isFolder := strings.CutSuffix(name, "/")
+		b, isBackup := backupNamed(metasrv.TableName{}, id)
+		_, isComplete := slices.BinarySearch(names, id+manifestSuffix)
+		if !isFolder || !isBackup || isComplete || isRecent(b.Time) {
 			continue
 		}
-		if err := Delete(ctx, store, b); err != nil {
-			return deleted, err
+		parts, err := f.list(ctx, folder+name)
+		if err != nil {
+			return err
+		}
+		if slices.ContainsFunc(parts, func(part string) bool { return isRecent(timeOfPart(part)) }) {
+			continue
+		}
+		if _, err := f.get(ctx, folder+id+manifestSuffix); !isGone(err) { // a listing may be out of date
+			continue
+		}
+		if err := f.deleteFolder(ctx, folder+name); err != nil {
+			return err
 		}
 	}
-	return deleted, nil
+	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -111,8 +112,10 @@ func TestPruneKeepsTheLastOfEachCluster(t *testing.T) {
 		for i, other := range []origin{{1, 5}, {1, 5}, {2, 0}} {
 			kept = append(kept, save(t, store, orders, time.Duration(5-i)*day, other))
 		}
-		saveParts(t, store, orders, 2*day, original)
-		running := saveParts(t, store, orders, time.Hour, original)
+		running := saveParts(t, store, orders, 3*day, original)
+		killed, _ := backupNamed(orders, time.Now().Add(-2*day).UTC().Format(idLayout)+"-abcdef")
+		must(t, store.Put(t.Context(), killed.partsFolder()+fmt.Sprintf(partNameFormat+partSuffix, 1, 0, killed.Time.Unix(), "ab"), nil))
+		must(t, DeleteLeftovers(t.Context(), store))
 		must(t, store.Put(t.Context(), folderOf(orders)+"notes.json", nil))
 
 		deleted, err := Prune(t.Context(), store, orders, 2)
@@ -134,10 +137,14 @@ func TestFindChoosesABackup(t *testing.T) {
 	store := open(t, t.TempDir())
 	first := save(t, store, orders, 3*time.Hour, origin{})
 	second := save(t, store, orders, 2*time.Hour, origin{})
+	rehearsed := saveParts(t, store, orders, 90*time.Minute, origin{})
+	rehearsed.Manifest.Rehearsal = true
+	must(t, files{store}.putManifest(t.Context(), rehearsed))
 	saveParts(t, store, orders, time.Hour, origin{})
 	for selector, want := range map[Selector]string{
 		{}:                                     second.ID,
 		{ID: first.ID}:                         first.ID,
+		{ID: rehearsed.ID}:                     rehearsed.ID,
 		{ID: "nonsense"}:                       "",
 		{Before: time.Now()}:                   second.ID,
 		{Before: second.Time.Add(time.Second)}: first.ID, // the second one may have later writes
@@ -213,6 +220,19 @@ func TestMissingLocationIsNamedAtOnce(t *testing.T) {
 	if _, err := open(t, t.TempDir()).Get(t.Context(), "tables/../../secret"); !errors.Is(err, fs.ErrInvalid) {
 		t.Errorf("a name outside of the store: %v", err)
 	}
+}
+
+// A pipe without a writer hangs like a network drive.
+func TestHangingFolderIsInterrupted(t *testing.T) {
+	store := open(t, t.TempDir())
+	pipe := filepath.Join(store.String(), "pipe")
+	must(t, syscall.Mkfifo(pipe, 0o600))
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+	defer cancel()
+	if _, err := store.Get(ctx, "pipe"); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("got %v", err)
+	}
+	must(t, os.WriteFile(pipe, nil, 0o600))
 }
 
 // slowStore takes a fixed time for each Put.

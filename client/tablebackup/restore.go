@@ -13,6 +13,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/internal/plural"
+	"github.com/metasrv/metasrv/internal/shell"
 	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -69,7 +70,7 @@ func (c *Client) Restore(ctx context.Context, store Store, b Backup, options Res
 			return table, nil
 		}
 		failed, isNode := errors.AsType[*nodeError](err)
-		isLost := isNode && isTransient(err)
+		isLost := isNode && isTransient(err) && client.Reason(err) == "" // it has sent no error of its own
 		if placements == maxPlacements || ctx.Err() != nil || !isLost && !errors.Is(err, metasrv.ErrReplicaNotCreated) {
 			return nil, err
 		}
@@ -143,7 +144,7 @@ func (j *restoreJob) tableRequest() *metasrvpb.CreateRequest {
 // place has metasrv reserve the table. It lowers request.Replicas if it may and must.
 func (j *restoreJob) place(ctx context.Context, request *metasrvpb.CreateRequest) (*metasrvpb.RouteResponse, error) {
 	source := fmt.Sprintf("backup %s of table %s in %s", j.backup.ID, j.backup.Table, j.files.store)
-	hasSchema := false
+	var hasSchema, isWaiting bool
 	for began := time.Now(); ; {
 		if request.GetStorage() != metasrvpb.StorageKind_STORAGE_KIND_SHARED {
 			request.MinInSyncReplicas = minInSyncFor(j.backup.Manifest.GetMinInSyncReplicas(), request.GetReplicas())
@@ -159,12 +160,26 @@ func (j *restoreJob) place(ctx context.Context, request *metasrvpb.CreateRequest
 			if !sleep.For(ctx, maxPause/4) {
 				return nil, err
 			}
+		case errors.Is(err, metasrv.ErrTableExists) && time.Since(began) < creationTimeout+renewalInterval && j.isUnfinished(ctx, request):
+			if !isWaiting {
+				j.options.warn("an unfinished table has the name %s. If its restore was killed, it goes within a minute", nameFromProto(request.GetTableName()))
+			}
+			isWaiting = true
+			if !sleep.For(ctx, maxPause) {
+				return nil, err
+			}
 		case errors.Is(err, metasrv.ErrTooFewDatanodes) && j.options.Replicas == 0 && request.GetReplicas() > 1:
 			request.Replicas--
 		default:
 			return placed, explainOldMetasrv(err)
 		}
 	}
+}
+
+// isUnfinished reports whether no public table has the name in request.
+func (j *restoreJob) isUnfinished(ctx context.Context, request *metasrvpb.CreateRequest) bool {
+	resp, err := j.metasrv.Catalog().GetTable(ctx, &metasrvpb.GetTableRequest{TableName: request.GetTableName()})
+	return errors.Is(err, metasrv.ErrTableNotFound) || resp.GetTable().GetState() == metasrvpb.TableState_TABLE_STATE_CREATING
 }
 
 func minInSyncFor(original, replicas uint32) uint32 {
@@ -188,12 +203,19 @@ func (j *restoreJob) createSchema(ctx context.Context, name *metasrvpb.TableName
 	return err
 }
 
+// warnAboutReplicas says if the table is less protected than its original.
 func (j *restoreJob) warnAboutReplicas(request *metasrvpb.CreateRequest) {
-	original := j.backup.Manifest.GetReplicas()
-	isShared := request.GetStorage() == metasrvpb.StorageKind_STORAGE_KIND_SHARED
-	if j.options.Replicas == 0 && !isShared && request.GetReplicas() != 0 && request.GetReplicas() < original {
-		j.options.warn("table %s has %s instead of %d, because there are too few datanodes. To add more later, use: metactl table set-replicas",
-			nameFromProto(request.GetTableName()), plural.Count(request.GetReplicas(), "replica"), original)
+	if request.GetStorage() == metasrvpb.StorageKind_STORAGE_KIND_SHARED {
+		return
+	}
+	name := nameFromProto(request.GetTableName()).String()
+	if original := j.backup.Manifest.GetReplicas(); j.options.Replicas == 0 && request.GetReplicas() != 0 && request.GetReplicas() < original {
+		j.options.warn("table %s has %s instead of %d, because there are too few datanodes. With more of them, run: metactl table set-replicas %s",
+			name, plural.Count(request.GetReplicas(), "replica"), original, shell.Args([]string{name, fmt.Sprint(original)}))
+	}
+	if original := j.backup.Manifest.GetMinInSyncReplicas(); request.GetMinInSyncReplicas() < original {
+		j.options.warn("a write to table %s needs %s instead of %d. With more replicas, run: metactl table alter %s",
+			name, plural.Count(request.GetMinInSyncReplicas(), "in-sync replica"), original, shell.Arg(name, fmt.Sprint("--min-in-sync-replicas ", original)))
 	}
 }
 

@@ -18,9 +18,10 @@ import (
 )
 
 const (
-	// A job fails once no task has succeeded for patience, and in minFailedRounds rounds.
-	patience        = 2 * time.Minute
-	minFailedRounds = 3
+	// A job fails once its rounds have failed for noProgressTimeout, and minFailedRounds times,
+	// without a task that has succeeded.
+	noProgressTimeout = 2 * time.Minute
+	minFailedRounds   = 3
 	// The pause between two rounds doubles from minPause to maxPause.
 	minPause = 100 * time.Millisecond
 	maxPause = 2 * time.Second
@@ -39,8 +40,7 @@ func runRounds(ctx context.Context, options Options, plan func(context.Context) 
 	silence := firstSilence
 	pause := minPause
 	failedRounds := 0
-	failingSince := time.Now()
-	var warnedAt time.Time
+	var failingSince, warnedAt time.Time
 	for {
 		var result roundResult
 		tasks, err := plan(ctx)
@@ -51,7 +51,7 @@ func runRounds(ctx context.Context, options Options, plan func(context.Context) 
 		if err == nil || ctx.Err() != nil || !isTransient(err) {
 			return withCause(ctx, err)
 		}
-		if result.progressed {
+		if result.progressed || failedRounds == 0 {
 			failedRounds = 0
 			failingSince = time.Now()
 			pause = minPause
@@ -60,7 +60,7 @@ func runRounds(ctx context.Context, options Options, plan func(context.Context) 
 			silence *= 2
 		}
 		failedRounds++
-		if failedRounds >= minFailedRounds && time.Since(failingSince) > patience {
+		if failedRounds >= minFailedRounds && time.Since(failingSince) > noProgressTimeout {
 			return fmt.Errorf("no progress for %s: %w", time.Since(failingSince).Round(time.Second), err)
 		}
 		if failedRounds >= minFailedRounds && time.Since(warnedAt) > warningInterval {
@@ -120,7 +120,7 @@ func runRound(ctx context.Context, tasks []task, parallel int, silence time.Dura
 // isTransient reports whether another round may succeed after err. The store's calls have been
 // repeated already.
 func isTransient(err error) bool {
-	if _, isStore := errors.AsType[*FileError](err); isStore || errors.Is(err, ErrNotOffered) {
+	if _, isStore := errors.AsType[*FileError](err); isStore || errors.Is(err, ErrNotOffered) || errors.Is(err, errImportFails) {
 		return false
 	}
 	_, isOutdated := datanode.AsInvalidRoute(err)

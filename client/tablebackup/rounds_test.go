@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/internal/sleep"
 )
 
@@ -31,5 +32,19 @@ func TestSlowDatanodeGetsMoreTimeAndHangingOneFails(t *testing.T) {
 		if attempts, err := runSilentTask(t, 24*time.Hour); attempts != minFailedRounds || !errors.Is(err, errSilent) {
 			t.Errorf("a hanging datanode: %d attempts, %v", attempts, err)
 		}
+	})
+}
+
+func TestFailureAfterALongRoundIsRepeated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		failover := func(context.Context, *watchdog) error {
+			time.Sleep(time.Until(began.Add(time.Hour)))
+			if time.Since(began) < time.Hour+time.Minute {
+				return metasrv.ErrNotReady
+			}
+			return nil
+		}
+		must(t, runRounds(t.Context(), Options{}, func(context.Context) ([]task, error) { return []task{failover}, nil }))
 	})
 }

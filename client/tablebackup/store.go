@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/metasrv/metasrv/internal/sleep"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
@@ -18,6 +20,13 @@ import (
 const (
 	// partBytes is the size of the files with a region's snapshot.
 	partBytes = 4 << 20
+	// partNameFormat has the numbers of the region and of the part, the Unix time, and a checksum.
+	// The time shows whether a backup still runs. The checksum keeps a late request from replacing
+	// a part.
+	partNameFormat = "%d-%d-%d-%s"
+	partSuffix     = ".part"
+	// parallelDeletes is the number of files that are deleted at a time.
+	parallelDeletes = 16
 	// A request to the store is made storeAttempts times. Its timeout and the pause after it begin
 	// with these values, and double each time.
 	storeAttempts     = 6
@@ -125,12 +134,19 @@ func (f files) deleteFolder(ctx context.Context, folder string) error {
 	if err != nil {
 		return err
 	}
-	for _, name := range names {
-		if err := f.delete(ctx, folder+name); err != nil {
-			return err
-		}
+	if err := f.deleteAll(ctx, folder, names); err != nil {
+		return err
 	}
 	return f.delete(ctx, folder)
+}
+
+func (f files) deleteAll(ctx context.Context, folder string, names []string) error {
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(parallelDeletes)
+	for _, name := range names {
+		group.Go(func() error { return f.delete(ctx, folder+name) })
+	}
+	return group.Wait()
 }
 
 func checksum(content []byte) string {
@@ -138,8 +154,17 @@ func checksum(content []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// getPart returns a part of the backup in folder, if it is intact.
+// getPart returns a part of the backup in folder, if it is intact. One bad read doesn't prove
+// damage.
 func (f files) getPart(ctx context.Context, folder string, part *datanodepb.BackupPart) ([]byte, error) {
+	content, err := f.getPartOnce(ctx, folder, part)
+	if errors.Is(err, ErrDamaged) {
+		return f.getPartOnce(ctx, folder, part)
+	}
+	return content, err
+}
+
+func (f files) getPartOnce(ctx context.Context, folder string, part *datanodepb.BackupPart) ([]byte, error) {
 	name := folder + part.GetName()
 	content, err := f.get(ctx, name)
 	switch {
@@ -153,6 +178,15 @@ func (f files) getPart(ctx context.Context, folder string, part *datanodepb.Back
 		return nil, f.damaged(name, "the file has a wrong checksum")
 	}
 	return content, nil
+}
+
+// timeOfPart returns when a part was written, or the zero time for another name.
+func timeOfPart(name string) time.Time {
+	var seconds int64
+	if _, err := fmt.Sscanf(name, partNameFormat, new(uint32), new(int), &seconds, new(string)); err != nil {
+		return time.Time{}
+	}
+	return time.Unix(seconds, 0)
 }
 
 // partWriter stores the snapshot of a region in parts.
@@ -181,8 +215,7 @@ func (w *partWriter) flush(ctx context.Context) error {
 		return nil
 	}
 	sum := checksum(w.buffer)
-	// With the checksum in the name, a late request of a failed attempt can't replace a part.
-	name := fmt.Sprintf("%d-%06d-%.16s.part", uint32(w.region.GetRegionId()), len(w.region.GetParts()), sum)
+	name := fmt.Sprintf(partNameFormat+partSuffix, uint32(w.region.GetRegionId()), len(w.region.GetParts()), time.Now().Unix(), sum[:16])
 	if err := w.files.put(ctx, w.folder+name, w.buffer); err != nil {
 		return err
 	}

@@ -3,7 +3,7 @@
 // offer the gRPC service Backup, as all programs on package replicated do.
 //
 //   - Client.Backup and Client.Restore need a cluster.
-//   - List, Tables, Verify, Prune and Delete need only the Store.
+//   - The functions that list, verify and delete backups need only the Store.
 //
 // backup.OpenFiles returns the Store for a folder or an S3 bucket. docs/backup.md is the guide.
 package tablebackup
@@ -48,7 +48,7 @@ type Options struct {
 	// BytesPerSecond limits the rate of all regions together. 0: no limit.
 	BytesPerSecond uint64
 	// Parallel is the number of regions or replicas that are copied at a time. Each takes about
-	// 20 MiB of memory. The default is DefaultParallel.
+	// 25 MB of memory. The default is DefaultParallel.
 	Parallel int
 	// OnProgress is called after each step. The calls don't overlap, and must be quick. It may be
 	// nil.

@@ -5,10 +5,12 @@ import (
 	"cmp"
 	"context"
 	"io"
+	"sync"
 	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/internal/sleep"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
@@ -16,9 +18,9 @@ const (
 	// maxBackupCalls is the number of exports and imports that a node runs at a time. They are not
 	// in the queue of copies, because a throttled backup must not delay a repair.
 	maxBackupCalls = 2
-	// waitingInterval is the time between the empty responses of a call that waits for its place.
-	waitingInterval = 5 * time.Second
-	// backupStallTimeout ends a call that moves no data, and so frees its place and its snapshot.
+	// keepaliveInterval is the time between the empty responses of a call.
+	keepaliveInterval = 5 * time.Second
+	// backupStallTimeout ends a call that moves no data, and so frees its slot and its snapshot.
 	backupStallTimeout = 10 * time.Minute
 	// exportPartBytes is the size of the data in one response.
 	exportPartBytes = 256 << 10
@@ -64,74 +66,85 @@ type backupService struct {
 	datanodepb.UnimplementedBackupServer
 	*process
 	regions backupRegions
-	// places has an element for each running call.
-	places chan struct{}
+	// slots has an element for each running call.
+	slots chan struct{}
 }
 
 func newBackupService(p *process, regions backupRegions) *backupService {
-	return &backupService{process: p, regions: regions, places: make(chan struct{}, maxBackupCalls)}
+	return &backupService{process: p, regions: regions, slots: make(chan struct{}, maxBackupCalls)}
 }
 
-// backupCall is a running export or import. Its place is free once ctx has ended, even if the
-// program hangs.
+// backupCall is an export or an import. Its slot is free once ctx has ended, even if the program
+// hangs.
 type backupCall struct {
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
 	stalled *time.Timer
+	// stopKeepalives returns once no empty response is being sent. It can be repeated.
+	stopKeepalives func()
 }
 
-func (c *backupCall) noteProgress() { c.stalled.Reset(backupStallTimeout) }
+// newCall returns a call that ends with its stream, or when the node stops.
+func (s *backupService) newCall(stream context.Context) *backupCall {
+	call := &backupCall{}
+	call.ctx, call.cancel = context.WithCancelCause(stream)
+	call.cancelWhenDone(s.stopped, errStopping)
+	return call
+}
 
-// endWith lets the call end with another context.
-func (c *backupCall) endWith(other context.Context, cause error) {
+func (c *backupCall) cancelWhenDone(other context.Context, cause error) {
 	forget := context.AfterFunc(other, func() { c.cancel(cause) })
 	context.AfterFunc(c.ctx, func() { forget() })
 }
 
-// admit waits for a place, and calls sendWaiting meanwhile. The call ends with stream.
-func (s *backupService) admit(stream context.Context, sendWaiting func() error) (*backupCall, error) {
-	for {
-		select {
-		case s.places <- struct{}{}:
-			return s.startCall(stream), nil
-		case <-s.stopped.Done():
-			return nil, errStopping
-		case <-stream.Done():
-			return nil, stream.Err()
-		case <-time.After(waitingInterval):
+// startKeepalives sends empty responses until stopKeepalives, or until the call ends.
+func (c *backupCall) startKeepalives(sendEmpty func() error) {
+	ctx, stop := context.WithCancel(c.ctx)
+	var sending sync.WaitGroup
+	sending.Go(func() {
+		for sleep.For(ctx, keepaliveInterval) {
+			_ = sendEmpty() // a broken stream ends the call
 		}
-		if err := sendWaiting(); err != nil {
-			return nil, err
-		}
+	})
+	c.stopKeepalives = func() {
+		stop()
+		sending.Wait()
 	}
 }
 
-func (s *backupService) startCall(stream context.Context) *backupCall {
-	call := &backupCall{}
-	call.ctx, call.cancel = context.WithCancelCause(stream)
-	call.stalled = time.AfterFunc(backupStallTimeout, func() { call.cancel(errBackupStalled) })
-	call.endWith(s.stopped, errStopping)
-	context.AfterFunc(call.ctx, func() {
-		call.stalled.Stop()
-		<-s.places
+// acquire waits for one of slots.
+func (c *backupCall) acquire(slots chan struct{}) error {
+	select {
+	case slots <- struct{}{}:
+	case <-c.ctx.Done():
+		return context.Cause(c.ctx)
+	}
+	c.stalled = time.AfterFunc(backupStallTimeout, func() { c.cancel(errBackupStalled) })
+	context.AfterFunc(c.ctx, func() {
+		c.stalled.Stop()
+		<-slots
 	})
-	return call
+	return nil
 }
+
+func (c *backupCall) noteProgress() { c.stalled.Reset(backupStallTimeout) }
 
 func (s *backupService) Export(request *datanodepb.ExportRequest, stream datanodepb.Backup_ExportServer) error {
 	return datanode.ToGRPC(s.export(request.GetRoute(), stream))
 }
 
 func (s *backupService) export(route *datanode.Route, stream datanodepb.Backup_ExportServer) error {
-	call, err := s.admit(stream.Context(), func() error { return stream.Send(&datanodepb.ExportResponse{}) })
-	if err != nil {
+	call := s.newCall(stream.Context())
+	call.startKeepalives(func() error { return stream.Send(&datanodepb.ExportResponse{}) })
+	defer call.stopKeepalives()
+	if err := call.acquire(s.slots); err != nil {
 		return err
 	}
 	export, err := s.regions.beginExport(call.ctx, route)
 	if err != nil {
 		return err
 	}
-	call.endWith(export.serving, errClosed)
+	call.cancelWhenDone(export.serving, errClosed)
 
 	// The program writes to a pipe, so that it never waits for a slow caller once the call has
 	// ended.
@@ -142,6 +155,7 @@ func (s *backupService) export(route *datanode.Route, stream datanodepb.Backup_E
 		if err := export.confirm(positionOf(header)); err != nil {
 			return err
 		}
+		call.stopKeepalives()
 		info := s.describe(header, export.storedBytes)
 		if err := stream.Send(&datanodepb.ExportResponse{Info: info}); err != nil || info.GetEmpty() {
 			return err
@@ -166,7 +180,9 @@ func sendPortable(call *backupCall, stream datanodepb.Backup_ExportServer, heade
 	}
 	parts := bufio.NewWriterSize(&partWriter{ctx: call.ctx, send: func(part []byte) error {
 		call.noteProgress()
-		return stream.Send(&datanodepb.ExportResponse{Data: part})
+		sum := newChecksum()
+		sum.Write(part)
+		return stream.Send(&datanodepb.ExportResponse{Data: part, Crc32C: sum.Sum32()})
 	}}, exportPartBytes)
 	err := encodeSnapshot(parts, portable, func(w io.Writer) error {
 		_, err := io.CopyBuffer(w, struct{ io.Reader }{data}, make([]byte, exportPartBytes)) // WriteTo would copy 4 KiB at a time
@@ -194,8 +210,11 @@ func (s *backupService) importReplica(stream datanodepb.Backup_ImportServer) (*d
 	if err := s.checkImport(first.GetInfo()); err != nil {
 		return nil, err
 	}
-	call, err := s.admit(stream.Context(), func() error { return stream.Send(&datanodepb.ImportResponse{}) })
-	if err != nil {
+	call := s.newCall(stream.Context())
+	sendEmpty := func() error { return stream.Send(&datanodepb.ImportResponse{}) }
+	call.startKeepalives(sendEmpty)
+	defer func() { call.stopKeepalives() }()
+	if err := call.acquire(s.slots); err != nil {
 		return nil, err
 	}
 	next := func() ([]byte, error) {
@@ -204,6 +223,8 @@ func (s *backupService) importReplica(stream datanodepb.Backup_ImportServer) (*d
 		return request.GetData(), cmp.Or(context.Cause(call.ctx), err)
 	}
 	return s.regions.importReplica(call.ctx, first, func() (io.Reader, error) {
+		call.stopKeepalives()
+		defer call.startKeepalives(sendEmpty)
 		return &partReader{next: next}, stream.Send(&datanodepb.ImportResponse{WantsData: true})
 	})
 }

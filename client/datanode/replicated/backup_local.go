@@ -59,7 +59,8 @@ func (s *service) importReplica(ctx context.Context, first *datanodepb.ImportReq
 		return nil, err
 	}
 	if !first.GetInfo().GetEmpty() && r.LogEnd().Seq == 0 {
-		err = r.importSnapshot(ctx, route, int64(min(first.GetInfo().GetStoredBytes(), math.MaxInt64/4)), openSnapshot)
+		needed := max(first.GetInfo().GetStoredBytes(), first.GetRemainingStoredBytes())
+		err = r.importSnapshot(ctx, route, int64(min(needed, math.MaxInt64/4)), openSnapshot)
 	}
 	if blocked := r.blocked.Load(); blocked != nil {
 		return nil, errCannotImport.With("%s", blocked.Cause)
@@ -84,13 +85,13 @@ func withoutRoles(request *datanodepb.CreateReplicaRequest) *datanodepb.CreateRe
 	return request
 }
 
-// importSnapshot fills an empty replica, which will take about storedBytes of the disk.
+// importSnapshot fills an empty replica. The rest of the restore needs about storedBytes here.
 func (r *replica) importSnapshot(ctx context.Context, route *datanode.Route, storedBytes int64, openSnapshot snapshotOpener) error {
 	if r.intake.receiving.Swap(true) {
 		return errStillReceiving
 	}
 	defer r.intake.receiving.Store(false)
-	if err := r.checkRoomForImport(ctx, storedBytes); err != nil {
+	if err := r.checkDiskSpaceForImport(ctx, storedBytes); err != nil {
 		return err
 	}
 	snapshot, err := openSnapshot()
@@ -108,13 +109,13 @@ func (r *replica) importSnapshot(ctx context.Context, route *datanode.Route, sto
 	})
 }
 
-// checkRoomForImport keeps a restore from filling a disk that other tables need.
-func (r *replica) checkRoomForImport(ctx context.Context, bytes int64) error {
+// checkDiskSpaceForImport keeps a restore from filling a disk that other tables need.
+func (r *replica) checkDiskSpaceForImport(ctx context.Context, bytes int64) error {
 	r.s.storage.awaitRoomForCopy(ctx, bytes)
 	disk := r.s.storage.diskUsage()
 	size := int64(disk.Used + disk.Free)
 	if disk.Total > 0 && int64(disk.Used)+bytes > size/100*maxFilledPercent {
-		return errCannotImport.With("the replica takes about %d MiB, which would fill the disk to more than %d%%: add disk space or datanodes",
+		return errCannotImport.With("the table needs about %d MiB more here, which would fill the disk to more than %d%%: add disk space or datanodes",
 			bytes>>20+1, maxFilledPercent)
 	}
 	return checkRoom(disk, bytes)
@@ -133,7 +134,7 @@ func (r *replica) installImported(replace func() error) error {
 	return r.replaceState(replace)
 }
 
-// importReader reads a snapshot within the node's limit for copies, while the disk has room.
+// importReader reads a snapshot within the node's limit for copies, while the disk has free space.
 type importReader struct {
 	ctx  context.Context
 	s    *service

@@ -271,7 +271,8 @@ func TestRestoreGoesOnThroughRestarts(t *testing.T) {
 						c.start(n)
 					}
 				}
-				if _, err := c.frontend.Routes().Fresh(t.Context(), frontend.TableName("copy")); !errors.Is(err, metasrv.ErrTableNotFound) {
+				_, err := c.frontend.Routes().Fresh(t.Context(), frontend.TableName("copy"))
+				if !errors.Is(err, metasrv.ErrTableNotFound) {
 					t.Errorf("during the restore, the route has the error %v", err)
 				}
 			})
@@ -423,23 +424,76 @@ func TestRestoreNeedsAProgramThatReadsTheBackup(t *testing.T) {
 	})
 }
 
-func TestRestoreLeavesRoomOnTheDisk(t *testing.T) {
-	simulateDisksOn(t, false, 1, func(t *testing.T, c *diskCluster) {
+// Each replica would fit, but not both.
+func TestRestoreDoesNotFillADisk(t *testing.T) {
+	simulateDisksOn(t, false, 2, func(t *testing.T, c *diskCluster) {
 		c.fillKeys("t")
 		store := c.newStore()
 		saved := c.backUpTable(store)
 		c.disks.Store(c.nodes[1], func() datanode.DiskUsage { return datanode.DiskUsage{Total: 1 << 30, Used: 1 << 29, Free: 1 << 29} })
-		saved.Manifest.Regions[0].Info.StoredBytes = 400 << 20
-		if err := c.RestoreTable(t.Context(), store, saved, restoreAs("copy")); err == nil || !strings.Contains(err.Error(), "fill the disk to more than 85%") {
+		for _, region := range saved.Manifest.GetRegions() {
+			region.Info.StoredBytes = 200 << 20
+		}
+		err := c.RestoreTable(t.Context(), store, saved, restoreAs("copy"))
+		if err == nil || !strings.Contains(err.Error(), "fill the disk to more than 85%") {
 			t.Errorf("got %v", err)
 		}
 		c.wantOnlyTable()
 	})
 }
 
+// flippingStream flips a bit of the first data that it receives.
+type flippingStream struct {
+	grpc.ClientStream
+	flipped *bool
+}
+
+func (s flippingStream) RecvMsg(message any) error {
+	err := s.ClientStream.RecvMsg(message)
+	if resp, ok := message.(*datanodepb.ExportResponse); ok && len(resp.GetData()) > 0 && !*s.flipped {
+		resp.Data[0] ^= 1
+		*s.flipped = true
+	}
+	return err
+}
+
+func TestBackupAndRestoreAfterSmallFaults(t *testing.T) {
+	simulateWith(t, onDisk, 1, func(t *testing.T, c *cluster) {
+		counts := c.fillKeys("t")
+		store := c.newStore()
+		flipped := false
+		flip := func(
+			ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption,
+		) (grpc.ClientStream, error) {
+			stream, err := open(ctx, desc, conn, method, options...)
+			return flippingStream{stream, &flipped}, err
+		}
+		backups := tablebackup.New(c.Metasrv(), append(c.clientConfig(c.net.Host(frontendHost)).DialOptions, grpc.WithStreamInterceptor(flip))...)
+		saved, err := backups.Backup(t.Context(), frontend.TableName("t"), store, oneAtATime)
+		c.must(errors.Join(err, backups.Close()))
+
+		loads := 0
+		c.nodes[1].faults.set("Load", func() error {
+			loads++
+			return errors.New("the engine refuses these rows")
+		})
+		err = c.RestoreTable(t.Context(), store, saved, restoreAs("copy"))
+		if !flipped || loads != 3 || err == nil || !strings.Contains(err.Error(), "the engine refuses these rows") {
+			t.Errorf("flipped: %t; %d attempts have ended with %v", flipped, loads, err)
+		}
+		c.nodes[1].faults.set("Load", nil)
+
+		// A restore that was killed still has the name.
+		_, err = c.Metasrv().TableBackups().BeginRestore(t.Context(), &metasrvpb.BeginTableRestoreRequest{Table: frontend.KeyValueTable("copy", 1, 3)})
+		c.must(err)
+		c.must(c.RestoreTable(t.Context(), store, saved, restoreAs("copy")))
+		c.wantKeys("copy", counts)
+	})
+}
+
 // A node runs two exports at a time, and the others wait for longer than their callers' timeout.
 func TestBackupsTakeTurnsWithinTheirRate(t *testing.T) {
-	simulateWith(t, onDisk, 12, func(t *testing.T, c *cluster) {
+	simulateWith(t, onDisk, 7, func(t *testing.T, c *cluster) {
 		counts := c.fillKeys("t")
 		c.setLimit("max_rcu_per_second", 1)
 		var mu sync.Mutex
@@ -457,15 +511,15 @@ func TestBackupsTakeTurnsWithinTheirRate(t *testing.T) {
 			n.faults.set("Scan", func() error {
 				count(n, 1)
 				defer count(n, -1)
-				time.Sleep(50 * time.Second)
+				time.Sleep(70 * time.Second)
 				return nil
 			})
 		}
 		store := c.newStore()
 		var last tablebackup.Progress
-		saved, err := c.BackupTable(t.Context(), "t", store, tablebackup.Options{Parallel: 12, OnProgress: func(p tablebackup.Progress) { last = p }})
+		saved, err := c.BackupTable(t.Context(), "t", store, tablebackup.Options{Parallel: 7, OnProgress: func(p tablebackup.Progress) { last = p }})
 		c.must(err)
-		if want := (tablebackup.Progress{Done: 12, Total: 12, Bytes: saved.Bytes()}); most != maxBackupCalls || scans != 12 || last != want {
+		if want := (tablebackup.Progress{Done: 7, Total: 7, Bytes: saved.Bytes()}); most != maxBackupCalls || scans != 7 || last != want {
 			t.Errorf("%d scans, up to %d on a node, and the progress %+v", scans, most, last)
 		}
 

@@ -168,7 +168,7 @@ func (r *replica) prepareFetch(request *datanodepb.FetchRequest) error {
 	return r.updateSnapshot()
 }
 
-// updateSnapshot makes sure that backend.writeSnapshot has all entries that are applied by now.
+// updateSnapshot makes sure that backend.writeSnapshot has all applied entries.
 func (r *replica) updateSnapshot() error {
 	if r.s.storage.engine == nil && r.checkpointSeq.Load() < r.applied().Seq { // a StateMachine sends its file
 		return r.backend.checkpoint()

@@ -41,7 +41,8 @@ func measurePhase(b *testing.B, name string, w *rowWriter, run func()) (p phase)
 	for _, node := range w.cluster.Nodes {
 		p.nodeMemory = max(p.nodeMemory, proc.MemoryOf(node.PID()).Peak)
 	}
-	fmt.Fprintf(b.Output(), "%s: %.1f s, slowest write %.2f s, peak memory of a datanode %s\n", name, p.took.Seconds(), p.slowestWrite.Seconds(), inMB(p.nodeMemory))
+	fmt.Fprintf(b.Output(), "%s: %.1f s, slowest write %.2f s, peak memory of a datanode %s\n",
+		name, p.took.Seconds(), p.slowestWrite.Seconds(), inMB(p.nodeMemory))
 	return p
 }
 

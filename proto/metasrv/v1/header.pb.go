@@ -281,7 +281,7 @@ type ResponseHeader struct {
 	ClusterRestoredAtMs uint64 `protobuf:"varint,27,opt,name=cluster_restored_at_ms,json=clusterRestoredAtMs,proto3" json:"cluster_restored_at_ms,omitempty"`
 	// The incarnation comes from "metasrv restore --rehearsal", and replaces no other one. A client
 	// must not change between a rehearsal and an incarnation that is none.
-	ClusterRehearsal bool `protobuf:"varint,29,opt,name=cluster_rehearsal,json=clusterRehearsal,proto3" json:"cluster_rehearsal,omitempty"`
+	ClusterRehearsal *bool `protobuf:"varint,29,opt,name=cluster_rehearsal,json=clusterRehearsal,proto3,oneof" json:"cluster_rehearsal,omitempty"`
 	// Only in responses to stale reads, including reads with a min_revision. The response contains
 	// every change that was acknowledged more than this number of milliseconds before the request
 	// arrived. The member confirms that by an exchange with the metasrv leader, at least once a
@@ -382,8 +382,8 @@ func (x *ResponseHeader) GetClusterRestoredAtMs() uint64 {
 }
 
 func (x *ResponseHeader) GetClusterRehearsal() bool {
-	if x != nil {
-		return x.ClusterRehearsal
+	if x != nil && x.ClusterRehearsal != nil {
+		return *x.ClusterRehearsal
 	}
 	return false
 }
@@ -907,7 +907,7 @@ const file_metasrv_v1_header_proto_rawDesc = "" +
 	"\tRequestId\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12\"\n" +
-	"\facknowledged\x18\x03 \x01(\x04R\facknowledged\"\xc7\x03\n" +
+	"\facknowledged\x18\x03 \x01(\x04R\facknowledged\"\xe2\x03\n" +
 	"\x0eResponseHeader\x12)\n" +
 	"\x10protocol_version\x18\x01 \x01(\x04R\x0fprotocolVersion\x12\x1d\n" +
 	"\n" +
@@ -917,10 +917,11 @@ const file_metasrv_v1_header_proto_rawDesc = "" +
 	"\x06member\x18\x15 \x01(\tR\x06member\x12/\n" +
 	"\x13cluster_incarnation\x18\x18 \x01(\x04R\x12clusterIncarnation\x12-\n" +
 	"\x12cluster_generation\x18\x1a \x01(\x04R\x11clusterGeneration\x123\n" +
-	"\x16cluster_restored_at_ms\x18\x1b \x01(\x04R\x13clusterRestoredAtMs\x12+\n" +
-	"\x11cluster_rehearsal\x18\x1d \x01(\bR\x10clusterRehearsal\x12\x1a\n" +
-	"\x06age_ms\x18\x16 \x01(\x04H\x00R\x05ageMs\x88\x01\x01\x12%\n" +
-	"\x0emembers_digest\x18\x1c \x01(\aR\rmembersDigestB\t\n" +
+	"\x16cluster_restored_at_ms\x18\x1b \x01(\x04R\x13clusterRestoredAtMs\x120\n" +
+	"\x11cluster_rehearsal\x18\x1d \x01(\bH\x00R\x10clusterRehearsal\x88\x01\x01\x12\x1a\n" +
+	"\x06age_ms\x18\x16 \x01(\x04H\x01R\x05ageMs\x88\x01\x01\x12%\n" +
+	"\x0emembers_digest\x18\x1c \x01(\aR\rmembersDigestB\x14\n" +
+	"\x12_cluster_rehearsalB\t\n" +
 	"\a_age_ms\"\xb0\x01\n" +
 	"\x10IncarnationStamp\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x1e\n" +

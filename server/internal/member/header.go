@@ -45,7 +45,9 @@ func (m *Member) FillHeader(h *metasrvpb.ResponseHeader) {
 	c := m.clusterIdentity()
 	h.ProtocolVersion, h.Member, h.MembersDigest = protocolVersion, m.id, m.announcer.digest.Load()
 	h.ClusterId, h.ClusterIncarnation, h.ClusterGeneration, h.ClusterRestoredAtMs = c.id, c.incarnation, c.generation, c.restoredAtMs
-	h.ClusterRehearsal = c.rehearsal
+	if c.rehearsal {
+		h.ClusterRehearsal = new(true)
+	}
 }
 
 // protocolVersion is the protocol version in each response header.

@@ -55,7 +55,7 @@ type refusal struct {
 	at     time.Time
 }
 
-// NewGuard returns the Guard of a node. If source is nil, the Guard judges only by epochs.
+// NewGuard returns the Guard of a node. If source is nil, the Guard checks only epochs.
 func NewGuard(source Source, logger *slog.Logger) *Guard {
 	return &Guard{source: source, logger: logger, bySender: map[string]refusal{}}
 }

@@ -109,10 +109,21 @@ func (j storeJob) printList() {
 			j.env.Err.Printf("warning: %s\n", b.Error)
 			continue
 		}
-		grid.Row(b.Table, b.ID, output.Date(b.Time.UnixMilli()), output.Number(b.ClusterID), output.Number(uint64(b.Regions)), output.Size(b.Bytes),
+		grid.Row(b.Table, b.ID, output.Date(b.Time.UnixMilli()), b.cluster(), output.Number(uint64(b.Regions)), output.Size(b.Bytes),
 			strings.Join(b.Programs, ", "))
 	}
 	grid.Flush()
+}
+
+// cluster describes where a backup is from. A restored cluster has the id of its original.
+func (b backupJSON) cluster() string {
+	switch {
+	case b.Rehearsal:
+		return output.Number(b.ClusterID) + " (rehearsal)"
+	case b.Incarnation != 0:
+		return fmt.Sprintf("%d (restore %.4s)", b.ClusterID, fmt.Sprintf("%016x", b.Incarnation))
+	}
+	return output.Number(b.ClusterID)
 }
 
 func verifyCommand(env *ctl.Env) *cobra.Command {
@@ -168,13 +179,16 @@ func pruneCommand(env *ctl.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "prune [NAME...] --from LOCATION --keep N", Short: "Delete all but the last backups of tables",
 		Long: `Keeps the last N backups of the named tables, or of all, and deletes the others. Each cluster counts by itself, also a restored one.
-What an interrupted backup has left is deleted a day after it began.`,
+It also deletes the files of all backups that were interrupted a day or more ago.`,
 		Example: "  metactl table backups prune --from /mnt/backups --keep 7",
 	}
-	keep := cmd.Flags().Int("keep", 0, "`N` backups of each table that stay")
+	keep := cmd.Flags().Int("keep", 0, "`N` number of backups to keep of each table")
 	return withStore(env, cmd, func(ctx context.Context, job storeJob) error {
 		if *keep < 1 {
-			return usage.Errorf("say how many backups of each table stay: --keep N, with N at least 1")
+			return usage.Errorf("say how many backups to keep of each table: --keep N, with N at least 1")
+		}
+		if err := tablebackup.DeleteLeftovers(ctx, job.store); err != nil {
+			return explain(ctx, err)
 		}
 		err := forStoredTables(ctx, env, job.store, job.tables, func(table metasrv.TableName) error {
 			deleted, err := tablebackup.Prune(ctx, job.store, table, *keep)

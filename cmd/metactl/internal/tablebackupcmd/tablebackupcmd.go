@@ -49,7 +49,7 @@ type copyFlags struct {
 }
 
 func (f *copyFlags) addLimits(flags *pflag.FlagSet) {
-	flags.Var(&f.rate, "rate", "`SIZE` most bytes a second, such as 50MiB; 0 means no limit")
+	flags.Var(&f.rate, "rate", "`SIZE` maximum bytes a second, such as 50MiB; 0 means no limit")
 	flags.IntVar(&f.parallel, "parallel", tablebackup.DefaultParallel, "`N` regions that are copied at a time")
 }
 
@@ -179,9 +179,12 @@ type backupJSON struct {
 	ID        string    `json:"id"`
 	Time      time.Time `json:"time"`
 	ClusterID uint64    `json:"clusterId,string"`
-	Regions   int       `json:"regions"`
-	Bytes     uint64    `json:"bytes,string"`
-	Programs  []string  `json:"programs,omitempty"`
+	// Incarnation is not 0 for a cluster that was restored.
+	Incarnation uint64   `json:"clusterIncarnation,string"`
+	Rehearsal   bool     `json:"rehearsal,omitempty"`
+	Regions     int      `json:"regions"`
+	Bytes       uint64   `json:"bytes,string"`
+	Programs    []string `json:"programs,omitempty"`
 	// RestoredAs is the name of the table that a restore has made.
 	RestoredAs string `json:"restoredAs,omitempty"`
 	Error      string `json:"error,omitempty"`
@@ -190,6 +193,7 @@ type backupJSON struct {
 func toJSON(b tablebackup.Backup) backupJSON {
 	described := backupJSON{
 		Table: b.Table.String(), ID: b.ID, Time: b.Time, ClusterID: b.Manifest.GetClusterId(),
+		Incarnation: b.Manifest.GetClusterIncarnation(), Rehearsal: b.Manifest.GetRehearsal(),
 		Regions: len(b.Manifest.GetRegions()), Bytes: b.Bytes(), Programs: b.Programs(),
 	}
 	if b.Err != nil {

@@ -164,7 +164,9 @@ type ExportResponse struct {
 	// In one response, before all data.
 	Info *SnapshotInfo `protobuf:"bytes,1,opt,name=info,proto3" json:"info,omitempty"`
 	// The next part of the snapshot, at most 1 MiB.
-	Data          []byte `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
+	Data []byte `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
+	// The CRC-32C of data, which the caller checks before it stores the data.
+	Crc32C        uint32 `protobuf:"fixed32,3,opt,name=crc32c,proto3" json:"crc32c,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -213,6 +215,13 @@ func (x *ExportResponse) GetData() []byte {
 	return nil
 }
 
+func (x *ExportResponse) GetCrc32C() uint32 {
+	if x != nil {
+		return x.Crc32C
+	}
+	return 0
+}
+
 // ImportRequest has replica and info in the first request, and data in the others. The caller sends
 // data only after wants_data, and closes its side after the last part. If it finds the backup
 // damaged, it cancels the call.
@@ -221,9 +230,12 @@ type ImportRequest struct {
 	Replica *CreateReplicaRequest  `protobuf:"bytes,1,opt,name=replica,proto3" json:"replica,omitempty"`
 	Info    *SnapshotInfo          `protobuf:"bytes,2,opt,name=info,proto3" json:"info,omitempty"`
 	// The next part of the snapshot, at most 1 MiB.
-	Data          []byte `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Data []byte `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
+	// In the first request: the sum of SnapshotInfo.stored_bytes of the table's replicas that this
+	// datanode still lacks, including this one.
+	RemainingStoredBytes uint64 `protobuf:"varint,4,opt,name=remaining_stored_bytes,json=remainingStoredBytes,proto3" json:"remaining_stored_bytes,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *ImportRequest) Reset() {
@@ -275,6 +287,13 @@ func (x *ImportRequest) GetData() []byte {
 		return x.Data
 	}
 	return nil
+}
+
+func (x *ImportRequest) GetRemainingStoredBytes() uint64 {
+	if x != nil {
+		return x.RemainingStoredBytes
+	}
+	return 0
 }
 
 type ImportResponse struct {
@@ -347,6 +366,8 @@ type BackupManifest struct {
 	Regions []*RegionBackup `protobuf:"bytes,9,rep,name=regions,proto3" json:"regions,omitempty"`
 	// When the last region was saved, in milliseconds since 1970-01-01 UTC. The id has the start.
 	CompletedAtMs int64 `protobuf:"varint,10,opt,name=completed_at_ms,json=completedAtMs,proto3" json:"completed_at_ms,omitempty"`
+	// The cluster was a rehearsal of a restore, so the rows may be older than the backup.
+	Rehearsal     bool `protobuf:"varint,11,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -449,6 +470,13 @@ func (x *BackupManifest) GetCompletedAtMs() int64 {
 		return x.CompletedAtMs
 	}
 	return 0
+}
+
+func (x *BackupManifest) GetRehearsal() bool {
+	if x != nil {
+		return x.Rehearsal
+	}
+	return false
 }
 
 // RegionBackup describes the snapshot of one region, which a store has in parts.
@@ -597,18 +625,20 @@ const file_metasrv_datanode_v1_backup_proto_rawDesc = "" +
 	"\fstored_bytes\x18\x05 \x01(\x04R\vstoredBytes\x12\x14\n" +
 	"\x05empty\x18\x06 \x01(\bR\x05empty\"A\n" +
 	"\rExportRequest\x120\n" +
-	"\x05route\x18\x01 \x01(\v2\x1a.metasrv.datanode.v1.RouteR\x05route\"[\n" +
+	"\x05route\x18\x01 \x01(\v2\x1a.metasrv.datanode.v1.RouteR\x05route\"s\n" +
 	"\x0eExportResponse\x125\n" +
 	"\x04info\x18\x01 \x01(\v2!.metasrv.datanode.v1.SnapshotInfoR\x04info\x12\x12\n" +
-	"\x04data\x18\x02 \x01(\fR\x04data\"\x9f\x01\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data\x12\x16\n" +
+	"\x06crc32c\x18\x03 \x01(\aR\x06crc32c\"\xd5\x01\n" +
 	"\rImportRequest\x12C\n" +
 	"\areplica\x18\x01 \x01(\v2).metasrv.datanode.v1.CreateReplicaRequestR\areplica\x125\n" +
 	"\x04info\x18\x02 \x01(\v2!.metasrv.datanode.v1.SnapshotInfoR\x04info\x12\x12\n" +
-	"\x04data\x18\x03 \x01(\fR\x04data\"u\n" +
+	"\x04data\x18\x03 \x01(\fR\x04data\x124\n" +
+	"\x16remaining_stored_bytes\x18\x04 \x01(\x04R\x14remainingStoredBytes\"u\n" +
 	"\x0eImportResponse\x12\x1d\n" +
 	"\n" +
 	"wants_data\x18\x01 \x01(\bR\twantsData\x12D\n" +
-	"\acreated\x18\x02 \x01(\v2*.metasrv.datanode.v1.CreateReplicaResponseR\acreated\"\x90\x03\n" +
+	"\acreated\x18\x02 \x01(\v2*.metasrv.datanode.v1.CreateReplicaResponseR\acreated\"\xae\x03\n" +
 	"\x0eBackupManifest\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1d\n" +
@@ -621,7 +651,8 @@ const file_metasrv_datanode_v1_backup_proto_rawDesc = "" +
 	"\x10unclean_failover\x18\b \x01(\bR\x0funcleanFailover\x12;\n" +
 	"\aregions\x18\t \x03(\v2!.metasrv.datanode.v1.RegionBackupR\aregions\x12&\n" +
 	"\x0fcompleted_at_ms\x18\n" +
-	" \x01(\x03R\rcompletedAtMs\"\xce\x01\n" +
+	" \x01(\x03R\rcompletedAtMs\x12\x1c\n" +
+	"\trehearsal\x18\v \x01(\bR\trehearsal\"\xce\x01\n" +
 	"\fRegionBackup\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x123\n" +
 	"\tpartition\x18\x02 \x01(\v2\x15.metasrv.v1.PartitionR\tpartition\x125\n" +

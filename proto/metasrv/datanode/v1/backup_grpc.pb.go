@@ -30,8 +30,8 @@ const (
 // Backup lets metactl back up and restore the tables of a datanode. It is optional, and only for
 // callers with the role admin.
 //
-// The caller gives a call up after a minute without a response. So a datanode that lets a call wait
-// sends an empty response every few seconds.
+// The caller gives a call up after a minute without a response. So a datanode that waits or works for
+// longer sends an empty response every few seconds.
 type BackupClient interface {
 	// Export returns a snapshot of a region from its leader. The snapshot has one state of the region,
 	// with each write that was acknowledged before the call, and none that may still be undone. It
@@ -39,7 +39,7 @@ type BackupClient interface {
 	Export(ctx context.Context, in *ExportRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ExportResponse], error)
 	// Import creates a replica of a new table from a snapshot. The replica neither leads nor follows
 	// until metasrv gives it a role, after the table's commit. If the datanode has the complete
-	// replica already, it responds with created at once.
+	// replica already, it may respond with created at once.
 	Import(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ImportRequest, ImportResponse], error)
 }
 
@@ -90,8 +90,8 @@ type Backup_ImportClient = grpc.BidiStreamingClient[ImportRequest, ImportRespons
 // Backup lets metactl back up and restore the tables of a datanode. It is optional, and only for
 // callers with the role admin.
 //
-// The caller gives a call up after a minute without a response. So a datanode that lets a call wait
-// sends an empty response every few seconds.
+// The caller gives a call up after a minute without a response. So a datanode that waits or works for
+// longer sends an empty response every few seconds.
 type BackupServer interface {
 	// Export returns a snapshot of a region from its leader. The snapshot has one state of the region,
 	// with each write that was acknowledged before the call, and none that may still be undone. It
@@ -99,7 +99,7 @@ type BackupServer interface {
 	Export(*ExportRequest, grpc.ServerStreamingServer[ExportResponse]) error
 	// Import creates a replica of a new table from a snapshot. The replica neither leads nor follows
 	// until metasrv gives it a role, after the table's commit. If the datanode has the complete
-	// replica already, it responds with created at once.
+	// replica already, it may respond with created at once.
 	Import(grpc.BidiStreamingServer[ImportRequest, ImportResponse]) error
 	mustEmbedUnimplementedBackupServer()
 }
