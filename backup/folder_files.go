@@ -130,11 +130,20 @@ func (f folderFiles) list(folder string) ([]string, error) {
 	names := make([]string, len(entries))
 	for i, entry := range entries {
 		names[i] = entry.Name()
-		if entry.IsDir() {
+		if isFolder(path, entry) {
 			names[i] += "/"
 		}
 	}
 	return names, err
+}
+
+// isFolder reports whether an entry of dir is a folder, or a link to one.
+func isFolder(dir string, entry fs.DirEntry) bool {
+	if entry.Type()&fs.ModeSymlink == 0 {
+		return entry.IsDir()
+	}
+	info, err := os.Stat(filepath.Join(dir, entry.Name()))
+	return err == nil && info.IsDir()
 }
 
 func (f folderFiles) delete(name string) error {

@@ -3,7 +3,6 @@ package tablebackup
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -15,9 +14,6 @@ import (
 
 // leftoverAge is how long after its last part a backup without a manifest counts as interrupted.
 const leftoverAge = 24 * time.Hour
-
-// ErrNoBackup means that a store has no complete backup that fits.
-var ErrNoBackup = errors.New("no such backup")
 
 // entries returns the complete backups in a table's folder, the oldest first. It reads no
 // manifests.
@@ -114,48 +110,22 @@ func List(ctx context.Context, store Store, table metasrv.TableName) ([]Backup, 
 	return backups, nil
 }
 
-// Selector chooses among the backups of a table. Its zero value chooses the latest one.
-type Selector struct {
-	// ID names one backup. Only so can a backup of a rehearsal be chosen.
-	ID string
-	// Before chooses the latest backup that was complete before that time. So the backup has no
-	// write that was made later.
-	Before time.Time
-}
-
-// Find returns the backup of a table that selector chooses, or ErrNoBackup. If its manifest is
-// damaged, Find returns that error, and not an older backup.
-func Find(ctx context.Context, store Store, table metasrv.TableName, selector Selector) (Backup, error) {
-	f := files{store}
-	found, err := f.entries(ctx, table, folderOf(table))
+// checkPartsExist names all missing files of a backup, with one listing.
+func (f files) checkPartsExist(ctx context.Context, b Backup) (missing error) {
+	folder := b.partsFolder()
+	names, err := f.list(ctx, folder)
 	if err != nil {
-		return Backup{}, err
+		return err
 	}
-	limited := !selector.Before.IsZero()
-	for _, b := range slices.Backward(found) {
-		if selector.ID != "" && b.ID != selector.ID || limited && !b.Time.Before(selector.Before) {
-			continue
-		}
-		b, err := f.load(ctx, b)
-		switch {
-		case isGone(err):
-		case err != nil || b.Err != nil:
-			return b, errors.Join(err, b.Err)
-		case selector.ID == "" && b.Manifest.GetRehearsal():
-		case !limited || b.Manifest.GetCompletedAtMs() < selector.Before.UnixMilli():
-			return b, nil
+	slices.Sort(names)
+	for _, region := range b.Manifest.GetRegions() {
+		for _, part := range region.GetParts() {
+			if _, exists := slices.BinarySearch(names, part.GetName()); !exists {
+				missing = errors.Join(missing, f.damaged(folder+part.GetName(), "the file is missing"))
+			}
 		}
 	}
-	switch {
-	case len(found) == 0:
-		return Backup{}, fmt.Errorf("%w: %s has no complete backup of table %s", ErrNoBackup, store, table)
-	case selector.ID == "" && !limited:
-		return Backup{}, fmt.Errorf("%w: %s has only backups of table %s from rehearsals, which must be named", ErrNoBackup, store, table)
-	case selector.ID != "":
-		return Backup{}, fmt.Errorf("%w: %s has no backup %s of table %s", ErrNoBackup, store, selector.ID, table)
-	}
-	before := selector.Before.UTC().Format(time.RFC3339)
-	return Backup{}, fmt.Errorf("%w: in %s, no backup of table %s was complete before %s", ErrNoBackup, store, table, before)
+	return missing
 }
 
 // Verify reads all files of a backup, and checks their checksums. The error names each file that is
@@ -198,13 +168,9 @@ func Delete(ctx context.Context, store Store, b Backup) error {
 	return f.deleteFolder(ctx, b.partsFolder())
 }
 
-// origin tells the clusters apart that save backups to one store. A restored copy of a cluster has
-// another incarnation.
-type origin struct{ cluster, incarnation uint64 }
-
-// Prune keeps the last keep backups of a table from each cluster, and deletes the others, which it
-// returns. So neither a new cluster nor a copy deletes the backups of the original. Backups whose
-// manifests can't be read are kept, and don't count.
+// Prune keeps the last keep backups of a table from each Origin, and deletes the older ones, which
+// it returns. So neither a new cluster nor a copy deletes the backups of the original. A backup
+// that lacks a file doesn't count, and one whose manifest can't be read is never deleted.
 func Prune(ctx context.Context, store Store, table metasrv.TableName, keep int) (deleted []Backup, err error) {
 	if keep < 1 {
 		return nil, metasrv.InvalidArgument("keep", "must be at least 1")
@@ -213,11 +179,18 @@ func Prune(ctx context.Context, store Store, table metasrv.TableName, keep int) 
 	if err != nil {
 		return nil, err
 	}
-	seen := map[origin]int{}
+	kept := map[Origin]int{}
 	for _, b := range slices.Backward(backups) {
-		from := origin{b.Manifest.GetClusterId(), b.Manifest.GetClusterIncarnation()}
-		seen[from]++
-		if b.Err != nil || seen[from] <= keep {
+		if b.Err != nil {
+			continue
+		}
+		if kept[b.Origin()] < keep {
+			err := files{store}.checkPartsExist(ctx, b)
+			if err == nil {
+				kept[b.Origin()]++
+			} else if !errors.Is(err, ErrDamaged) {
+				return deleted, err
+			}
 			continue
 		}
 		if err := Delete(ctx, store, b); err != nil {

@@ -49,7 +49,7 @@ func withEachStore(t *testing.T, test func(t *testing.T, store Store)) {
 }
 
 // saveParts stores the parts of a backup that has begun some time ago, and takes a minute.
-func saveParts(t *testing.T, store Store, table metasrv.TableName, ago time.Duration, from origin, data ...[]byte) Backup {
+func saveParts(t *testing.T, store Store, table metasrv.TableName, ago time.Duration, from Origin, data ...[]byte) Backup {
 	began := time.Now().UTC().Add(-ago)
 	b, _ := backupNamed(table, began.Format(idLayout)+"-abcdef")
 	parts := &partWriter{files: files{store}, folder: b.partsFolder(), region: &datanodepb.RegionBackup{}}
@@ -58,13 +58,13 @@ func saveParts(t *testing.T, store Store, table metasrv.TableName, ago time.Dura
 	}
 	must(t, parts.flush(t.Context()))
 	b.Manifest = &datanodepb.BackupManifest{
-		Version: manifestVersion, Id: b.ID, ClusterId: from.cluster, ClusterIncarnation: from.incarnation, CompletedAtMs: began.Add(time.Minute).UnixMilli(),
+		Version: manifestVersion, Id: b.ID, ClusterId: from.ClusterID, ClusterIncarnation: from.Incarnation, CompletedAtMs: began.Add(time.Minute).UnixMilli(),
 		Table: &metasrvpb.Table{TableName: nameToProto(table)}, Regions: []*datanodepb.RegionBackup{parts.region},
 	}
 	return b
 }
 
-func save(t *testing.T, store Store, table metasrv.TableName, ago time.Duration, from origin, data ...[]byte) Backup {
+func save(t *testing.T, store Store, table metasrv.TableName, ago time.Duration, from Origin, data ...[]byte) Backup {
 	b := saveParts(t, store, table, ago, from, data...)
 	must(t, files{store}.putManifest(t.Context(), b))
 	return b
@@ -85,9 +85,9 @@ func TestEachNameHasItsOwnFolder(t *testing.T) {
 		}
 		want = append(want, metasrv.TableName{Catalog: "a.b", Schema: "c", Table: "d"}, metasrv.TableName{Catalog: "a", Schema: "b.c", Table: "d"})
 		for _, table := range want {
-			save(t, store, table, 0, origin{})
+			save(t, store, table, 0, Origin{})
 		}
-		saveParts(t, store, frontend.TableName("interrupted"), 0, origin{})
+		saveParts(t, store, frontend.TableName("interrupted"), 0, Origin{})
 		got, err := Tables(t.Context(), store)
 		if err != nil || len(got) != len(want) {
 			t.Fatalf("tables %q (%v), want %q", got, err, want)
@@ -104,15 +104,19 @@ func TestEachNameHasItsOwnFolder(t *testing.T) {
 func TestPruneKeepsTheLastOfEachCluster(t *testing.T) {
 	withEachStore(t, func(t *testing.T, store Store) {
 		const day = 24 * time.Hour
-		original := origin{cluster: 1}
+		original := Origin{ClusterID: 1}
 		oldest := save(t, store, orders, 9*day, original)
 		damaged := save(t, store, orders, 8*day, original)
 		must(t, store.Put(t.Context(), damaged.manifestFile(), []byte("{}")))
 		kept := []Backup{damaged, save(t, store, orders, 7*day, original), save(t, store, orders, 6*day, original)}
-		for i, other := range []origin{{1, 5}, {1, 5}, {2, 0}} {
+		for i, other := range []Origin{{1, 5}, {1, 5}, {2, 0}} {
 			kept = append(kept, save(t, store, orders, time.Duration(5-i)*day, other))
 		}
-		running := saveParts(t, store, orders, 3*day, original)
+		incomplete := save(t, store, orders, 36*time.Hour, original)
+		must(t, store.Put(t.Context(), incomplete.partsFolder()+"other", nil))
+		must(t, store.Delete(t.Context(), incomplete.partsFolder()+incomplete.Manifest.GetRegions()[0].GetParts()[0].GetName()))
+		kept = append(kept, incomplete)
+		running := saveParts(t, store, orders, 10*day, original)
 		killed, _ := backupNamed(orders, time.Now().Add(-2*day).UTC().Format(idLayout)+"-abcdef")
 		must(t, store.Put(t.Context(), killed.partsFolder()+fmt.Sprintf(partNameFormat+partSuffix, 1, 0, killed.Time.Unix(), "ab"), nil))
 		must(t, DeleteLeftovers(t.Context(), store))
@@ -135,12 +139,12 @@ func TestPruneKeepsTheLastOfEachCluster(t *testing.T) {
 
 func TestFindChoosesABackup(t *testing.T) {
 	store := open(t, t.TempDir())
-	first := save(t, store, orders, 3*time.Hour, origin{})
-	second := save(t, store, orders, 2*time.Hour, origin{})
-	rehearsed := saveParts(t, store, orders, 90*time.Minute, origin{})
+	first := save(t, store, orders, 3*time.Hour, Origin{})
+	second := save(t, store, orders, 2*time.Hour, Origin{})
+	rehearsed := saveParts(t, store, orders, 90*time.Minute, Origin{})
 	rehearsed.Manifest.Rehearsal = true
 	must(t, files{store}.putManifest(t.Context(), rehearsed))
-	saveParts(t, store, orders, time.Hour, origin{})
+	saveParts(t, store, orders, time.Hour, Origin{})
 	for selector, want := range map[Selector]string{
 		{}:                                     second.ID,
 		{ID: first.ID}:                         first.ID,
@@ -157,10 +161,28 @@ func TestFindChoosesABackup(t *testing.T) {
 	}
 }
 
+func TestFindPrefersTheOwnCluster(t *testing.T) {
+	store := open(t, t.TempDir())
+	original := save(t, store, orders, 3*time.Hour, Origin{1, 0})
+	restored := save(t, store, orders, 2*time.Hour, Origin{1, 5})
+	staging := save(t, store, orders, time.Hour, Origin{2, 0})
+	for selector, want := range map[Selector]string{
+		{Prefer: Origin{1, 0}}:               original.ID,
+		{Prefer: Origin{1, 6}}:               restored.ID,
+		{Prefer: Origin{3, 0}}:               "",
+		{Prefer: Origin{1, 0}, ClusterID: 2}: staging.ID,
+	} {
+		got, err := Find(t.Context(), store, orders, selector)
+		if got.ID != want || errors.Is(err, ErrAmbiguous) != (want == "") {
+			t.Errorf("%+v chooses %q (%v), want %q", selector, got.ID, err, want)
+		}
+	}
+}
+
 func TestChangedManifest(t *testing.T) {
 	store := open(t, t.TempDir())
-	other := save(t, store, orders, 2*time.Hour, origin{})
-	b := save(t, store, orders, time.Hour, origin{cluster: 7})
+	other := save(t, store, orders, 2*time.Hour, Origin{ClusterID: 7})
+	b := save(t, store, orders, time.Hour, Origin{ClusterID: 7})
 	path := filepath.Join(store.String(), b.manifestFile())
 	intact, err := os.ReadFile(path)
 	must(t, err)
@@ -189,7 +211,7 @@ func TestChangedManifest(t *testing.T) {
 
 func TestVerifyNamesEachDamagedPart(t *testing.T) {
 	withEachStore(t, func(t *testing.T, store Store) {
-		b := save(t, store, orders, 0, origin{}, slices.Repeat([][]byte{make([]byte, 1<<20)}, 4)...)
+		b := save(t, store, orders, 0, Origin{}, slices.Repeat([][]byte{make([]byte, 1<<20)}, 4)...)
 		parts := b.Manifest.GetRegions()[0].GetParts()
 		if len(parts) != 2 || parts[0].GetSizeBytes() != partBytes {
 			t.Fatalf("parts: %v", parts)

@@ -55,7 +55,7 @@ func (c *Client) Restore(ctx context.Context, store Store, b Backup, options Res
 		return nil, cmp.Or(b.Err, ErrNoBackup)
 	}
 	job := &restoreJob{Client: c, files: files{store}, meter: newMeter(options.Options), backup: b, options: options}
-	if err := job.checkPartsExist(ctx); err != nil {
+	if err := job.files.checkPartsExist(ctx, b); err != nil {
 		return nil, err
 	}
 	request := job.tableRequest()
@@ -91,24 +91,6 @@ type restoreJob struct {
 	options RestoreOptions
 	// lastFailure is why the last placement was given up, or nil.
 	lastFailure error
-}
-
-// checkPartsExist names all missing files before the restore copies anything.
-func (j *restoreJob) checkPartsExist(ctx context.Context) (missing error) {
-	folder := j.backup.partsFolder()
-	names, err := j.files.list(ctx, folder)
-	if err != nil {
-		return err
-	}
-	slices.Sort(names)
-	for _, region := range j.backup.Manifest.GetRegions() {
-		for _, part := range region.GetParts() {
-			if _, exists := slices.BinarySearch(names, part.GetName()); !exists {
-				missing = errors.Join(missing, j.files.damaged(folder+part.GetName(), "the file is missing"))
-			}
-		}
-	}
-	return missing
 }
 
 // tableRequest describes the new table.
@@ -156,9 +138,9 @@ func (j *restoreJob) place(ctx context.Context, request *metasrvpb.CreateRequest
 			if err := j.createSchema(ctx, request.GetTableName()); err != nil {
 				return nil, err
 			}
-		case mayBeStarting(err) && time.Since(began) < startupTime:
+		case mayBeStarting(err) && j.mayAwaitStartup():
 			if !sleep.For(ctx, maxPause/4) {
-				return nil, err
+				return nil, context.Cause(ctx)
 			}
 		case errors.Is(err, metasrv.ErrTableExists) && time.Since(began) < creationTimeout+renewalInterval && j.isUnfinished(ctx, request):
 			if !isWaiting {
@@ -166,7 +148,7 @@ func (j *restoreJob) place(ctx context.Context, request *metasrvpb.CreateRequest
 			}
 			isWaiting = true
 			if !sleep.For(ctx, maxPause) {
-				return nil, err
+				return nil, context.Cause(ctx)
 			}
 		case errors.Is(err, metasrv.ErrTooFewDatanodes) && j.options.Replicas == 0 && request.GetReplicas() > 1:
 			request.Replicas--
@@ -187,6 +169,18 @@ func minInSyncFor(original, replicas uint32) uint32 {
 		return original
 	}
 	return min(original, replicas)
+}
+
+// mayAwaitStartup is true for startupTime from its first call. The restores of many tables share
+// that time, until the cluster has been ready for a while.
+func (c *Client) mayAwaitStartup() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Since(c.lastNotReady) > creationTimeout {
+		c.firstNotReady = time.Now()
+	}
+	c.lastNotReady = time.Now()
+	return time.Since(c.firstNotReady) < startupTime
 }
 
 func mayBeStarting(err error) bool {

@@ -13,6 +13,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -70,6 +71,10 @@ type Client struct {
 	metasrv  *client.Client
 	frontend *frontend.Frontend
 	nodes    *conns.Pool
+
+	// mu guards the times of the current series of refusals that a starting cluster may give.
+	mu                          sync.Mutex
+	firstNotReady, lastNotReady time.Time
 }
 
 // New returns a Client. options apply to the connections to datanodes, which have no TLS by

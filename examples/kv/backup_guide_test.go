@@ -68,7 +68,7 @@ func TestBackupGuide(t *testing.T) {
 	runNextBlock()
 	wantRows("orders", "red")
 
-	run("$db put orders apple ripe && metactl table backup --all --to backups --keep 2", "deleted backup …\ndeleted backup …\n")
+	run("$db put orders apple ripe && metactl table backup --all --to backups --keep 2", strings.Repeat("deleted backup …\n", 3))
 	run("destroy; start 1 2 3 4", "")
 	runNextBlock()
 	wantRows("orders", "ripe")

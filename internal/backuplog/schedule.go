@@ -10,8 +10,13 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// minSimilarGaps is the number of similar gaps between backups that show a schedule.
-const minSimilarGaps = 2
+// A schedule shows as similar gaps between backups. An operator who tries the command makes a few
+// backups in quick succession, so short gaps count only if most gaps are like them.
+const (
+	minSimilarGaps = 2
+	minGap         = time.Second
+	shortGap       = 50 * time.Minute
+)
 
 // UsualInterval returns the interval of a table's backups after one more complete backup at now. It
 // returns 0 if the backups follow no schedule.
@@ -28,7 +33,8 @@ func UsualInterval(r *storagepb.TableBackupsRecord, now time.Time) time.Duration
 	for last, longest := range slices.Backward(gaps) {
 		first, _ := slices.BinarySearch(gaps, longest-longest/4)
 		similar := gaps[first : last+1]
-		if len(similar) >= minSimilarGaps {
+		isUsual := longest >= shortGap || longest >= minGap && 2*len(similar) > len(gaps)
+		if len(similar) >= minSimilarGaps && isUsual {
 			return similar[len(similar)/2]
 		}
 	}

@@ -72,7 +72,7 @@ func OtherIncarnationCalls(nodes []metasrv.NodeID, senders []string) Problem {
 // Rehearsal describes a cluster that was restored as a copy beside the original.
 func Rehearsal() Problem {
 	return notice("rehearsal", "this cluster is a rehearsal of a restore, so it saves no scheduled backups, and calls no platform").
-		advise("Delete it when you are done").
+		advise("Start its datanodes only on copies of their folders, and delete it when you are done").
 		run("To replace the original cluster, stop its members, and restore without --rehearsal", cmdRestore)
 }
 

@@ -91,6 +91,9 @@ func TestRehearsalReadsOldRowsAndSendsNothingToCluster(t *testing.T) {
 		if got, err := side.Read(t.Context(), "t", "k", nil); string(got) != "2" {
 			t.Errorf("the rehearsal has %q (%v), want 2", got, err)
 		}
+		if saved, err := side.BackupTable(t.Context(), "t", c.newStore(), oneAtATime); !saved.Manifest.GetRehearsal() {
+			t.Errorf("the rehearsal's backup is not marked (%v)", err)
+		}
 		if got := c.notices(); strings.Contains(got, "restored copy") {
 			t.Errorf("the rehearsal has sent requests: %q", got)
 		}

@@ -72,7 +72,7 @@ func (f *backupFlags) run(ctx context.Context, env *ctl.Env, args []string) erro
 		if len(tables) == 0 {
 			results.printf("there are no tables\n")
 		}
-		return forEachTable(ctx, env, tables, func(table metasrv.TableName) error { return f.backUp(ctx, backups, store, table, results) })
+		return results.forEachTable(ctx, tables, func(table metasrv.TableName) error { return f.backUp(ctx, backups, store, table, results) })
 	})
 	return results.end(err)
 }

@@ -51,21 +51,22 @@ func withStore(env *ctl.Env, cmd *cobra.Command, run func(context.Context, store
 	return cmd
 }
 
-// forStoredTables is forEachTable for the given tables, or else for all with backups in store. It
-// is an error if there are none.
-func forStoredTables(ctx context.Context, env *ctl.Env, store tablebackup.Store, tables []metasrv.TableName, do func(metasrv.TableName) error) error {
+// forTables is forEachTable for the job's tables, or else for all with backups in its store. It is
+// an error if there are none.
+func (j storeJob) forTables(ctx context.Context, do func(metasrv.TableName) error) error {
+	tables := j.tables
 	var unlisted error
 	if len(tables) == 0 {
-		tables, unlisted = tablebackup.Tables(ctx, store)
+		tables, unlisted = tablebackup.Tables(ctx, j.store)
 	}
 	if len(tables) == 0 && unlisted == nil {
-		unlisted = fmt.Errorf("there are no backups of tables in %s", store)
+		unlisted = errors.New(noBackupsIn(j.store))
 	}
 	if unlisted != nil && len(tables) > 0 {
-		env.Err.Printf("error: %s\n", output.EscapeLines(unlisted.Error()))
+		j.env.Err.Printf("error: %s\n", output.EscapeLines(unlisted.Error()))
 		unlisted = errors.New("some backups belong to no known table")
 	}
-	if err := forEachTable(ctx, env, tables, do); err != nil {
+	if err := j.forEachTable(ctx, tables, do); err != nil {
 		return err
 	}
 	return explain(ctx, unlisted)
@@ -74,7 +75,7 @@ func forStoredTables(ctx context.Context, env *ctl.Env, store tablebackup.Store,
 func listCommand(env *ctl.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "list [NAME...] --from LOCATION", Aliases: []string{"ls"}, Short: "List the complete backups of tables, the oldest first",
-		Long:    "Lists the complete backups of the named tables, or of all. Times are in UTC.",
+		Long:    "Lists the complete backups of the named tables, or of all. The id of a backup has its start. Times are in UTC.",
 		Example: "  metactl table backups list orders --from /mnt/backups",
 	}
 	return withStore(env, cmd, func(ctx context.Context, job storeJob) (err error) {
@@ -98,18 +99,22 @@ func listCommand(env *ctl.Env) *cobra.Command {
 }
 
 func (j storeJob) printList() {
-	if len(j.Backups) == 0 {
-		j.printf("there are no such backups of tables in %s\n", j.store)
+	switch {
+	case len(j.tables) == 0:
+		j.printf("%s\n", noBackupsIn(j.store))
+		return
+	case len(j.Backups) == 0:
+		j.printf("there are no backups of these tables in %s. Without a name, the command lists all\n", j.store)
 		return
 	}
-	grid := output.NewGrid(j.env.Out, "TABLE", "BACKUP", "TIME", "CLUSTER", "REGIONS", "SIZE", "PROGRAM")
+	grid := output.NewGrid(j.env.Out, "TABLE", "BACKUP", "COMPLETED", "CLUSTER", "REGIONS", "SIZE", "PROGRAM")
 	for _, b := range j.Backups {
 		if b.Error != "" {
-			grid.Row(b.Table, b.ID, output.Date(b.Time.UnixMilli()), "-", "-", "-", "unreadable")
+			grid.Row(b.Table, b.ID, "-", "-", "-", "-", "unreadable")
 			j.env.Err.Printf("warning: %s\n", b.Error)
 			continue
 		}
-		grid.Row(b.Table, b.ID, output.Date(b.Time.UnixMilli()), b.cluster(), output.Number(uint64(b.Regions)), output.Size(b.Bytes),
+		grid.Row(b.Table, b.ID, output.Date(b.Completed.UnixMilli()), b.cluster(), output.Number(uint64(b.Regions)), output.Size(b.Bytes),
 			strings.Join(b.Programs, ", "))
 	}
 	grid.Flush()
@@ -133,7 +138,7 @@ func verifyCommand(env *ctl.Env) *cobra.Command {
 		Long:    "Reads all backups of the named tables, or of all. It names each damaged or missing file, and then exits with 1.",
 		Example: "  metactl table backups verify --from s3://backups/rows --latest",
 	}
-	id := cmd.Flags().String("backup", "", "`ID` of the only backup to read")
+	id := cmd.Flags().String("backup", "", "`ID` of the only backup to read, with the name of its table")
 	latest := cmd.Flags().Bool("latest", false, "read only the latest backup of each table")
 	limits.addLimits(cmd.Flags())
 	return withStore(env, cmd, func(ctx context.Context, job storeJob) error {
@@ -143,7 +148,7 @@ func verifyCommand(env *ctl.Env) *cobra.Command {
 		if err := limits.check(); err != nil {
 			return err
 		}
-		return forStoredTables(ctx, env, job.store, job.tables, func(table metasrv.TableName) error {
+		return job.forTables(ctx, func(table metasrv.TableName) error {
 			backups, err := job.find(ctx, table, *id)
 			if *latest && err == nil {
 				backups = backups[len(backups)-1:]
@@ -159,7 +164,7 @@ func verifyCommand(env *ctl.Env) *cobra.Command {
 // find returns the backups of a table, or only the one with id. It is an error if there are none.
 func (j storeJob) find(ctx context.Context, table metasrv.TableName, id string) ([]tablebackup.Backup, error) {
 	backups, err := tablebackup.List(ctx, j.store, table)
-	backups = slices.DeleteFunc(backups, func(b tablebackup.Backup) bool { return id != "" && b.ID != id })
+	backups = slices.DeleteFunc(backups, func(b tablebackup.Backup) bool { return id != "" && b.ID != backupID(id) })
 	if err != nil || len(backups) > 0 {
 		return backups, err
 	}
@@ -178,7 +183,7 @@ func (j storeJob) verify(ctx context.Context, b tablebackup.Backup, options tabl
 func pruneCommand(env *ctl.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "prune [NAME...] --from LOCATION --keep N", Short: "Delete all but the last backups of tables",
-		Long: `Keeps the last N backups of the named tables, or of all, and deletes the others. Each cluster counts by itself, also a restored one.
+		Long: `Keeps the last N backups of the named tables, or of all, and deletes the others. It keeps N from each cluster, also from a restored one.
 It also deletes the files of all backups that were interrupted a day or more ago.`,
 		Example: "  metactl table backups prune --from /mnt/backups --keep 7",
 	}
@@ -190,7 +195,10 @@ It also deletes the files of all backups that were interrupted a day or more ago
 		if err := tablebackup.DeleteLeftovers(ctx, job.store); err != nil {
 			return explain(ctx, err)
 		}
-		err := forStoredTables(ctx, env, job.store, job.tables, func(table metasrv.TableName) error {
+		err := job.forTables(ctx, func(table metasrv.TableName) error {
+			if _, err := job.find(ctx, table, ""); err != nil {
+				return err
+			}
 			deleted, err := tablebackup.Prune(ctx, job.store, table, *keep)
 			job.addDeleted(deleted...)
 			return err

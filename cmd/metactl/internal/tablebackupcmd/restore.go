@@ -58,6 +58,7 @@ metactl, so it must reach the datanodes. If one of several tables fails, the oth
 	flags.StringVar(&f.as, "as", "", "`NAME` of the new table; a name without a schema stays in the schema of the backup")
 	flags.StringVar(&f.selector.ID, "backup", "", "`ID` of the backup, from metactl table backups list")
 	flags.StringVar(&f.before, "before", "", "`TIME` use the latest backup that was complete by then: how long ago, such as 1d, or a time in UTC")
+	flags.Uint64Var(&f.selector.ClusterID, "cluster", 0, "`ID` of the cluster whose backups count; by default this one, or else the only one")
 	flags.Uint32Var(&f.table.Replicas, "replicas", 0, "`N` replicas of each region; by default as in the backup, if there are enough datanodes")
 	flags.StringVar(&f.storage, "storage", "", "`KIND` local or shared; by default as in the backup")
 	flags.Uint64Var(&f.table.SharedStoreID, "shared-store", 0, "`ID` of the shared store, if the cluster has several")
@@ -77,6 +78,7 @@ func (f *restoreFlags) parse(tables []metasrv.TableName) (err error) {
 		return usage.Errorf("give either --backup or --before")
 	}
 	f.table.Storage = storage
+	f.selector.ID = backupID(f.selector.ID)
 	if f.before != "" {
 		before, err := parse.PastTime("--before", f.before, time.Now())
 		if err != nil {
@@ -110,16 +112,25 @@ func (f *restoreFlags) run(ctx context.Context, env *ctl.Env, args []string) err
 		return err
 	}
 	results := newReport(env)
-	err = f.withClient(ctx, env, func(ctx context.Context, _ *client.Client, backups *tablebackup.Client) error {
-		return forStoredTables(ctx, env, store, tables, func(table metasrv.TableName) error { return f.restore(ctx, backups, store, table, results) })
+	err = f.withClient(ctx, env, func(ctx context.Context, c *client.Client, backups *tablebackup.Client) error {
+		if _, err := c.Catalog().ListCatalogs(ctx, &metasrvpb.ListCatalogsRequest{}); err != nil { // its response names the cluster
+			return err
+		}
+		f.selector.Prefer = tablebackup.Origin{ClusterID: c.ClusterID(), Incarnation: c.ClusterIncarnation()}
+		restore := func(table metasrv.TableName) error { return f.restore(ctx, backups, store, table, results) }
+		if err := (storeJob{results, store, tables}).forTables(ctx, restore); err != nil || len(results.Backups) > 0 {
+			return err
+		}
+		return &failure.LocalError{Err: errors.New("no table has such a backup")}
 	})
 	return results.end(err)
 }
 
 func (f *restoreFlags) restore(ctx context.Context, backups *tablebackup.Client, store tablebackup.Store, table metasrv.TableName, results *report) error {
 	found, err := tablebackup.Find(ctx, store, table, f.selector)
-	if f.all && !f.selector.Before.IsZero() && errors.Is(err, tablebackup.ErrNoBackup) {
-		results.env.Err.Printf("warning: table %s has only later backups, and is not restored\n", table)
+	if f.all && errors.Is(err, tablebackup.ErrNoBackup) {
+		results.Failed = append(results.Failed, failureJSON{table.String(), err.Error()})
+		results.env.Err.Printf("warning: table %s is not restored: %v\n", table, err)
 		return nil
 	}
 	if err != nil {
@@ -128,6 +139,9 @@ func (f *restoreFlags) restore(ctx context.Context, backups *tablebackup.Client,
 	options := f.table
 	options.Options = f.options(results.env, table, "replica")
 	restored, err := backups.Restore(ctx, store, found, options)
+	if f.all && errors.Is(err, metasrv.ErrTableExists) {
+		return errors.New("a table with this name exists, and is left as it is")
+	}
 	if err != nil {
 		return withRestoreHint(err, store)
 	}
@@ -146,6 +160,10 @@ func withRestoreHint(err error, store tablebackup.Store) error {
 		return failure.HintedError{Err: err, Hint: "A restore never overwrites a table. Choose another name with --as NAME"}
 	case errors.Is(err, metasrv.ErrTooFewDatanodes):
 		return failure.HintedError{Err: err, Hint: "Start more datanodes, or ask for fewer replicas with --replicas N"}
+	case errors.Is(err, metasrv.ErrNoLiveDatanode):
+		return failure.HintedError{Err: err, Hint: "Start datanodes, or choose their kind of storage with --storage local or --storage shared"}
+	case errors.Is(err, tablebackup.ErrAmbiguous):
+		return fmt.Errorf("%w\nChoose one with --cluster ID; see: %s", err, list)
 	case errors.Is(err, tablebackup.ErrNoBackup):
 		return fmt.Errorf("%w\nList them with: %s", err, list)
 	case errors.Is(err, tablebackup.ErrDamaged):

@@ -3,9 +3,11 @@
 package tablebackupcmd
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
+	"path/filepath"
+	"regexp"
 	"strings"
 	"time"
 
@@ -23,6 +25,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/usage"
 	"github.com/metasrv/metasrv/internal/bytesize"
 	"github.com/metasrv/metasrv/internal/plural"
+	"github.com/metasrv/metasrv/internal/shell"
 )
 
 const (
@@ -102,10 +105,31 @@ func (f *copyFlags) withClient(ctx context.Context, env *ctl.Env, use func(conte
 	})
 }
 
+// tableFolder matches a path that goes on below a location, which is its first group.
+var tableFolder = regexp.MustCompile(`^(?:(.*)/)?tables/[^/.]+\.[^/.]+\.[^/]+(/|$)`)
+
+// noBackupsIn says that a store has no backups at all.
+func noBackupsIn(store tablebackup.Store) string {
+	text := fmt.Sprint("there are no backups of tables in ", store)
+	if parent, isInside := strings.CutSuffix(store.String(), "/tables"); isInside {
+		text += "; did you mean " + shell.Quote(parent) + "?"
+	}
+	return text
+}
+
+// backupID returns the value of --backup, also if it was copied from the name of a file.
+func backupID(flag string) string { return strings.TrimSuffix(strings.TrimSuffix(flag, "/"), ".json") }
+
 // openStore returns the store that a flag names.
 func openStore(flag, location string) (tablebackup.Store, error) {
 	if location == "" {
 		return nil, usage.Errorf("name the folder or the bucket of the backups: --%s FOLDER, or --%s s3://BUCKET/PREFIX", flag, flag)
+	}
+	if inside := tableFolder.FindStringSubmatch(location); inside != nil {
+		return nil, usage.Errorf("--%s names a place among the backups of one table. Use --%s %s", flag, flag, shell.Quote(cmp.Or(inside[1], ".")))
+	}
+	if absolute, err := filepath.Abs(location); err == nil && !strings.Contains(location, "://") { // for events and notices
+		location = absolute
 	}
 	store, err := backup.OpenFiles(location, backup.Options{})
 	if err != nil {
@@ -136,103 +160,4 @@ func parseTablesOrAll(args []string, all bool) ([]metasrv.TableName, error) {
 		return nil, usage.Errorf("give either the names of tables or --all")
 	}
 	return parseTables(args)
-}
-
-// forEachTable calls do for each table. With several tables, it prints an error and goes on.
-func forEachTable(ctx context.Context, env *ctl.Env, tables []metasrv.TableName, do func(metasrv.TableName) error) error {
-	var failed []string
-	for _, table := range tables {
-		env.Table = table
-		err := explain(ctx, do(table))
-		switch {
-		case err == nil:
-			continue
-		case len(tables) == 1, ctx.Err() != nil, errors.Is(err, metasrv.ErrPermissionDenied), errors.Is(err, metasrv.ErrUnauthenticated):
-			return err
-		}
-		env.Err.Printf("error: table %s: %s\n", table, failure.Explain(ctx, env, err))
-		failed = append(failed, table.String())
-	}
-	if len(failed) == 0 {
-		return nil
-	}
-	const maxNames = 10
-	names := strings.Join(failed[:min(len(failed), maxNames)], ", ")
-	if len(failed) > maxNames {
-		names += ", …"
-	}
-	return &failure.LocalError{Err: fmt.Errorf("%d of %d tables have failed: %s", len(failed), len(tables), names)}
-}
-
-// explain keeps an error of a datanode or of the store from being blamed on the members.
-func explain(ctx context.Context, err error) error {
-	_, isFromMetasrv := errors.AsType[*client.Error](err)
-	if err == nil || isFromMetasrv || failure.IsInterrupted(ctx, err) {
-		return err
-	}
-	return &failure.LocalError{Err: errors.New(failure.StripGRPCBoilerplate(err.Error()))}
-}
-
-// backupJSON is a backup in the JSON output.
-type backupJSON struct {
-	Table     string    `json:"table"`
-	ID        string    `json:"id"`
-	Time      time.Time `json:"time"`
-	ClusterID uint64    `json:"clusterId,string"`
-	// Incarnation is not 0 for a cluster that was restored.
-	Incarnation uint64   `json:"clusterIncarnation,string"`
-	Rehearsal   bool     `json:"rehearsal,omitempty"`
-	Regions     int      `json:"regions"`
-	Bytes       uint64   `json:"bytes,string"`
-	Programs    []string `json:"programs,omitempty"`
-	// RestoredAs is the name of the table that a restore has made.
-	RestoredAs string `json:"restoredAs,omitempty"`
-	Error      string `json:"error,omitempty"`
-}
-
-func toJSON(b tablebackup.Backup) backupJSON {
-	described := backupJSON{
-		Table: b.Table.String(), ID: b.ID, Time: b.Time, ClusterID: b.Manifest.GetClusterId(),
-		Incarnation: b.Manifest.GetClusterIncarnation(), Rehearsal: b.Manifest.GetRehearsal(),
-		Regions: len(b.Manifest.GetRegions()), Bytes: b.Bytes(), Programs: b.Programs(),
-	}
-	if b.Err != nil {
-		described.Error = b.Err.Error()
-	}
-	return described
-}
-
-// report prints a line for each step at once, or collects the steps for the JSON output.
-type report struct {
-	env     *ctl.Env
-	Backups []backupJSON `json:"backups"`
-	Deleted []backupJSON `json:"deleted,omitempty"`
-}
-
-func newReport(env *ctl.Env) *report { return &report{env: env, Backups: []backupJSON{}} }
-
-func (r *report) printf(format string, args ...any) {
-	if r.env.Format != output.FormatJSON {
-		r.env.Out.Printf(format, args...)
-	}
-}
-
-func (r *report) addDeleted(deleted ...tablebackup.Backup) {
-	for _, b := range deleted {
-		r.Deleted = append(r.Deleted, toJSON(b))
-		r.printf("deleted backup %s of table %s\n", b.ID, b.Table)
-	}
-}
-
-// end prints the JSON output, unless the command has failed without a result. It returns err.
-func (r *report) end(err error) error {
-	if r.env.Format != output.FormatJSON || err != nil && len(r.Backups)+len(r.Deleted) == 0 {
-		return err
-	}
-	return errors.Join(err, output.WriteJSON(r.env.Out, r))
-}
-
-// describeSize returns the regions and the bytes of a backup.
-func describeSize(b tablebackup.Backup) string {
-	return plural.Count(len(b.Manifest.GetRegions()), "region") + ", " + output.Size(b.Bytes())
 }
