@@ -106,13 +106,13 @@ func checkMethod(t *testing.T, name string, m protoreflect.MethodDescriptor) {
 	if m.Name() == "AssignNodeId" {
 		return // the name or the nonce identifies a retry
 	}
-	if m.Name() == "ReportFailures" {
+	if m.Name() == "ReportFailures" || m.Name() == "RenewRestore" {
 		return // it changes only the memory of the metasrv leader
 	}
 	mutating := true
 	for _, prefix := range []string{
 		"Get", "List", "Explain", "Check", "Route", "Range", "BatchGet", "Stat", "AskLeader", "WhoAmI", "Watch",
-		"Heartbeat", "OpenSession", "CloseSession", "ConfirmTruncation",
+		"Heartbeat", "OpenSession", "CloseSession", "ConfirmTruncation", "BeginBackup",
 	} {
 		mutating = mutating && !strings.HasPrefix(string(m.Name()), prefix)
 	}

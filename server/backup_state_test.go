@@ -103,12 +103,16 @@ var recordKinds = []recordKind{
 	{prefix: "sys/session", replaced: "clients may have done more in their sessions since"},
 	{prefix: "table/", constant: without(func(r *storagepb.TableRecord) {
 		r.SchemaVersion = 0
+		r.SchemaVersionInBackup = 0
 		if r.Retention != nil {
 			r.Retention.PurgeAtMs, r.RetentionDeadlineMs = 0, 0
 		}
 	})},
+	{prefix: "table_backup/"},
+	{prefix: "table_backup_outcome"},
 	{prefix: "table_name/"},
 	{prefix: "table_pending/"},
+	{prefix: "table_restore/"},
 	{prefix: "table_retained/", replaced: "the table may have been undropped since, so it loses its deadline"},
 	{prefix: "timers/", replaced: "their conditions may have ended since", transient: true},
 	{prefix: "token/"},

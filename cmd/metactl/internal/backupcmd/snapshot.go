@@ -222,6 +222,8 @@ var recordKinds = []struct{ prefix, name string }{
 	{"decision/", "decisions because of load"},
 	{"lock/", "locks"}, {"election/", "elections"}, {"holder/", "holders of locks"}, {"audit/", "audited calls"}, {"restore/", "results of restores"},
 	{"token/", "hashes of tokens"}, {"auth/", "required authentication"}, {"table_retained/", "retained tables"}, {"holder_key/", "keys that expire"},
+	{"table_backup", "times of backups of tables"},
+	{"table_restore/", "sources of restored tables"},
 	{"forks/", "forks of region logs"},
 	{"timers/", "timers of the metasrv leader"},
 	{"sys/events/", "event log"},
