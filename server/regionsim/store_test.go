@@ -176,6 +176,9 @@ func (s rollbackStore) StartHash(ctx context.Context, route *kit.Route) (seq uin
 func (s rollbackStore) LastHash(region metasrv.RegionID) kit.StateHash {
 	s.n.c.mu.Lock()
 	defer s.n.c.mu.Unlock()
+	if s.n.blocked[uint64(region)] != nil { // a blocked replica applies no entry
+		return kit.StateHash{}
+	}
 	if r := s.disk.replicas[uint64(region)]; r != nil && s.n.c.hasHashes {
 		for i, entry := range slices.Backward(r.log) {
 			if !entry.hashedAt.IsZero() && time.Now().After(entry.hashedAt) {
