@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client/datanode/internal/leader"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -18,7 +19,7 @@ func (m *Manager) CreateReplica(ctx context.Context, request *datanodepb.CreateR
 	switch err := m.CheckAddressee(ctx, request.GetRoute()); {
 	case err != nil:
 		return nil, err
-	case id == 0 || config.GetLeaderEpoch() == 0 || replicaIn(config, uint64(id)) == nil:
+	case id == 0 || config.GetLeaderEpoch() == 0 || leader.ReplicaIn(config, uint64(id)) == nil:
 		return nil, metasrv.InvalidArgument("config", "lacks the leader_epoch, or the replica of the route")
 	case request.GetTable().GetId() == 0 || request.GetTable().GetId() != uint64(metasrv.RegionID(config.GetRegionId()).Table()):
 		return nil, metasrv.InvalidArgument("table", "is missing, or doesn't have region %s", metasrv.RegionID(config.GetRegionId()))
@@ -42,7 +43,7 @@ func (m *Manager) CreateReplica(ctx context.Context, request *datanodepb.CreateR
 // create creates an empty replica. g.storage is held.
 func (g *region) create(ctx context.Context, id metasrv.ReplicaID, config *metasrvpb.RegionConfig, table *metasrvpb.Table) error {
 	state := ReplicaState{Region: g.id, ID: id, Table: table, Assignment: assignmentIn(config, id)}
-	if replicaIn(config, uint64(id)) == nil {
+	if leader.ReplicaIn(config, uint64(id)) == nil {
 		state.Role = learnerRole
 	}
 	if err := g.m.cfg.Store.Create(ctx, state); err != nil {
@@ -88,7 +89,7 @@ func (s ReplicaState) checkReplaceable(learner metasrv.ReplicaID, config *metasr
 	switch {
 	case s.ID == learner && s.Epoch != 0 && s.Role != learnerRole:
 		return s.Damage // the instruction is outdated
-	case s.ID != learner && (s.Damage == nil || s.ID > learner || replicaIn(config, uint64(s.ID)) != nil):
+	case s.ID != learner && (s.Damage == nil || s.ID > learner || leader.ReplicaIn(config, uint64(s.ID)) != nil):
 		return fmt.Errorf("region %s: replica %s is here: %w", s.Region, s.ID, ErrExists)
 	}
 	return s.checkNotStale(config.GetLeaderEpoch(), config.GetConfVersion())

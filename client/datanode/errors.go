@@ -14,6 +14,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/datanode/internal/leader"
 )
 
 // These errors are returned wrapped. Test for them with errors.Is.
@@ -41,7 +42,7 @@ var (
 	// Writes then wait less for that follower, if the others have them.
 	ErrDisconnected = errors.New("no connection")
 	// ErrFollowerFailed means that an in-sync follower has not stored a write in time.
-	ErrFollowerFailed = &metasrv.Error{Kind: metasrv.KindUnavailable, Reason: "FOLLOWER_FAILED"}
+	ErrFollowerFailed = leader.ErrFollowerFailed
 )
 
 const (

@@ -2,6 +2,7 @@ package datanode
 
 import (
 	"context"
+	"github.com/metasrv/metasrv/client/datanode/internal/leader"
 	"time"
 )
 
@@ -13,7 +14,7 @@ const (
 	laggingRound = 2 * time.Second
 	// Each such round lengthens the pauses of writes by throttleStep. The pauses of two targets
 	// together must not take a follower out of the in-sync set.
-	throttleStep, maxThrottle = 100 * time.Millisecond, stallTimeout / 5
+	throttleStep, maxThrottle = 100 * time.Millisecond, leader.StallTimeout / 5
 )
 
 // fillPace judges the rounds of a filler by their length.

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client/datanode/internal/leader"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -115,7 +116,7 @@ func (g *region) finishFill(ctx context.Context, state ReplicaState, config *met
 	switch ends := positionsOf(config.GetLineage().GetSources()); {
 	case len(ends) > 0 && slices.Equal(filled, ends):
 		return store.FinishFill(ctx, state.Region)
-	case replicaIn(config, uint64(state.ID)).GetInSync():
+	case leader.ReplicaIn(config, uint64(state.ID)).GetInSync():
 		return fmt.Errorf("region %s: the data folder is an older copy: the replica has its sources up to %v, not %v", state.Region, filled, ends)
 	}
 	if err := g.drop(ctx, state, "it lacks rows of its sources, so the region leader sends it a copy"); err != nil {
@@ -129,15 +130,4 @@ func positionsOf(sources []*metasrvpb.SourceRegion) (ends []Position) {
 		ends = append(ends, Position{s.GetLogEpoch(), s.GetLogSequence()})
 	}
 	return ends
-}
-
-// checkNotSealed returns an InvalidRouteError while the region is being replaced.
-func (l *leadership) checkNotSealed() error {
-	l.mu.Lock()
-	sealed := l.config.GetLineage().GetSealed()
-	l.mu.Unlock()
-	if sealed {
-		return l.region.m.state(l.region.id).invalidRoute("the region is being split, merged or truncated")
-	}
-	return nil
 }

@@ -1,202 +1,198 @@
 package datanode
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/datanode/internal/leader"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// leadership is the state of a replica while it leads its region in one epoch.
+// leadership runs the rules of package leader while a replica leads its region in one epoch. It
+// adds the lock, the clock, the lease and the goroutines, and decides nothing.
 type leadership struct {
 	region  *region
 	replica metasrv.ReplicaID
 	epoch   uint64
-	// inherited is the end of the log when the leadership began. An earlier leader may have
-	// acknowledged all of it.
-	inherited Position
-	// verified is closed once the leader may store writes.
-	verified chan struct{}
 	// ctx ends with the leadership.
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 
-	mu sync.Mutex
-	// changed is closed and replaced when requests may be able to continue.
-	changed   chan struct{}
-	config    *metasrvpb.RegionConfig
+	mu        sync.Mutex
+	core      *leader.Leader
 	table     *metasrvpb.Table
-	followers map[uint64]*Follower
-	// last is the end of the local log. All required followers have it up to committed.
-	last, committed uint64
-	// gracePeriod is the extra time that followers get, because the latest write was slow here too.
-	gracePeriod time.Duration
-	// pendingChange is the change of the in-sync set whose outcome is unknown, or nil.
-	// leasedAtRequest is false if it was requested before the first lease.
-	pendingChange   *metasrvpb.InSyncChange
-	leasedAtRequest bool
-	requestedAt     time.Time
+	followers map[*leader.Follower]*Follower
+	// changed is closed when requests may be able to continue. It is nil while none waits.
+	changed chan struct{}
 }
 
+// newLeadership returns a leadership that needs applyConfig.
 func newLeadership(g *region, s ReplicaState) *leadership {
-	l := &leadership{
-		region: g, replica: s.ID, epoch: s.Epoch, inherited: s.LogEnd, last: s.LogEnd.Seq, verified: make(chan struct{}),
-		changed: make(chan struct{}), followers: map[uint64]*Follower{}, table: s.Table,
-	}
+	l := &leadership{region: g, replica: s.ID, epoch: s.Epoch, table: s.Table, followers: map[*leader.Follower]*Follower{}}
 	l.ctx, l.cancel = context.WithCancelCause(g.m.ctx)
-	if g.startsVerified(s.Config) {
-		l.markVerified()
-	}
+	l.step(func() {
+		l.core = leader.New(leader.Start{
+			Region: g.id, Replica: s.ID, Epoch: s.Epoch, Config: s.Config,
+			LogEnd: leader.Position(s.LogEnd), SchemaVersion: s.schemaVersion(), Origin: g.origin(),
+		})
+	})
 	return l
 }
 
-// applyConfig starts and stops followers, and updates the in-sync set, unless c is outdated.
+// now returns the time and the lease. l.mu is held, so they are no older than the core's state.
+func (l *leadership) now() leader.Now {
+	cfg := &l.region.m.cfg
+	lease := cfg.Leases.Lease(l.region.id, l.epoch)
+	return leader.Now{Time: time.Now(), Lease: leader.Lease{
+		Granted: lease.Granted, Valid: lease.Valid, Required: lease.Required || cfg.RequireLease, Optional: lease.Optional && !cfg.RequireLease,
+	}}
+}
+
+// step runs event under l.mu, and then does what the core asks for. All use of the core is a step.
+func (l *leadership) step(event func()) {
+	g, cfg := l.region, &l.region.m.cfg
+	out := l.stepLocked(event)
+	if change := out.Change; change != nil {
+		cfg.Logger.Info("region asks for another in-sync set", "region_id", g.id, "replica_id", l.replica,
+			"leader_epoch", l.epoch, "conf_version", change.GetConfVersion(), "in_sync", change.GetInSyncReplicaIds(), "fork", change.GetFork() != nil)
+		cfg.Heartbeats.ChangeInSync(change)
+	}
+	if out.NewerEpoch != 0 {
+		state := g.m.state(g.id)
+		state.Epoch = out.NewerEpoch
+		l.cancel(state.invalidRoute("a follower knows a newer region leader"))
+		g.stopLeading(l.epoch + 1)
+	}
+	if out.Resign != nil {
+		cfg.Logger.Error("the data folder was set back; another replica is to lead the region", "region_id", g.id, "replica_id", l.replica, "error", out.Resign)
+		g.resign(l.epoch, out.Resign)
+	}
+}
+
+// stepLocked is the part of step that holds l.mu.
+func (l *leadership) stepLocked(event func()) leader.Output {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	event()
+	out := l.core.TakeOutput()
+	for _, f := range out.Removed {
+		l.followers[f].cancel()
+		delete(l.followers, f)
+	}
+	for _, f := range out.Added {
+		l.followers[f] = startFollower(l, f)
+	}
+	for _, f := range out.Send {
+		l.followers[f].signal()
+	}
+	for _, f := range out.Lagging {
+		l.region.m.pings.Watch(f.Peer())
+	}
+	if out.Verified {
+		l.region.verified.Store(true)
+	}
+	if fork := out.Change.GetFork(); fork != nil {
+		l.region.requestedFork.Store(fork.GetLeaderEpoch())
+	}
+	if out.Changed && l.changed != nil {
+		close(l.changed)
+		l.changed = nil
+	}
+	return out
+}
+
 func (l *leadership) applyConfig(c *metasrvpb.RegionConfig) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if c.GetConfVersion() < l.config.GetConfVersion() {
-		return
-	}
-	// A repeated configuration must not end a join, or a busy region might never complete one.
-	newer := c.GetConfVersion() > l.config.GetConfVersion()
-	l.config = c
-	if newer {
-		l.pendingChange = nil // metasrv has applied the change, or never will
-	}
-	for id, f := range l.followers {
-		if replicaIn(c, id) == nil {
-			f.cancel()
-			delete(l.followers, id)
-		}
-	}
-	for _, r := range c.GetReplicas() {
-		if id := r.GetReplicaId(); id != uint64(l.replica) {
-			if l.followers[id] == nil {
-				l.followers[id] = startFollower(l, id)
-			}
-			l.followers[id].configure(r, newer)
-		}
-	}
-	l.notify()
+	l.step(func() { l.core.Configure(c, l.now()) })
 }
 
-// notify wakes the waiting requests. l.mu is held.
-func (l *leadership) notify() {
-	l.refresh()
-	close(l.changed)
-	l.changed = make(chan struct{})
-}
-
-// refresh returns the status of the lease, and updates what depends on it. l.mu is held.
-func (l *leadership) refresh() client.LeaseStatus {
-	lease, stored := l.region.m.cfg.Leases.Lease(l.region.id, l.epoch), l.last
-	if l.region.m.cfg.RequireLease {
-		lease.Required, lease.Optional = true, false
-	}
-	for _, f := range l.followers {
-		if lease.Valid {
-			f.trustedIncarnation = f.incarnation
+// await polls r until it has succeeded or failed.
+func (l *leadership) await(ctx context.Context, r *leader.Request) error {
+	for {
+		var changed <-chan struct{}
+		var err error
+		r.Canceled = ctx.Err() != nil
+		l.step(func() { changed, err = l.poll(r) })
+		if changed == nil {
+			return err
 		}
-		if f.required() {
-			stored = min(stored, f.match.Seq)
-		}
-	}
-	if lease.Granted { // before that, the stored in-sync set may be too small
-		l.committed = max(l.committed, stored)
-		l.verifyByComparison()
-	}
-	return lease
-}
-
-// lastAcknowledged returns the last entry that this or an earlier leader may have acknowledged.
-func (l *leadership) lastAcknowledged() Position {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.committed > l.inherited.Seq {
-		return Position{l.epoch, l.committed}
-	}
-	return l.inherited
-}
-
-// checkLease returns nil if the leader has a lease, or may serve without one. See
-// heartbeat/LEASE_FREE.md. l.mu is held.
-func (l *leadership) checkLease(lease client.LeaseStatus, write bool) error {
-	if lease.Valid {
-		return nil
-	}
-	refuse := func(why string) error {
-		return metasrv.ErrNoLease.With("this node leads region %s in epoch %d, but has no lease from metasrv at the moment%s", l.region.id, l.epoch, why)
-	}
-	switch {
-	case lease.Required:
-		return refuse(", which the table or the datanode requires")
-	case !lease.Granted, write && !lease.Optional:
-		return refuse("")
-	}
-	for _, f := range l.followers {
-		if f.required() && (f.incarnation != f.trustedIncarnation || write && f.incarnation == 0) {
-			return refuse(fmt.Sprintf(", and node %d has restarted since, or runs an earlier release", f.config.GetPeer().GetId()))
-		}
-	}
-	return nil
-}
-
-// await waits until done is true for all required followers. It then returns the result of finish,
-// which runs under l.mu, as done does.
-func (l *leadership) await(ctx context.Context, timeout time.Duration, done func(*Follower) bool, finish func(client.LeaseStatus) error) error {
-	var deadline <-chan time.Time
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for expired := false; ; {
-		waits := false
-		for _, f := range l.followers {
-			waits = f.required() && !done(f) || waits
-		}
-		switch {
-		case l.region.m.ctx.Err() != nil:
-			return metasrv.ErrNotReady.With("the datanode is stopping")
-		case l.ctx.Err() != nil:
-			return context.Cause(l.ctx)
-		case !waits:
-			return finish(l.refresh())
-		case expired || ctx.Err() != nil:
-			return l.followersError(done)
-		case deadline == nil:
-			deadline = time.After(timeout)
-		}
-		changed := l.changed
-		l.mu.Unlock()
 		select {
 		case <-changed:
 		case <-l.ctx.Done():
 		case <-ctx.Done():
-		case <-deadline:
-			expired = true
+		case <-time.After(time.Until(r.Deadline)):
 		}
-		l.mu.Lock()
 	}
 }
 
-// followersError names the required followers that are not done. l.mu is held.
-func (l *leadership) followersError(done func(*Follower) bool) error {
-	var late []string
-	for id, f := range l.followers {
-		if peer := f.config.GetPeer(); f.required() && !done(f) {
-			cause := cmp.Or(f.err, errors.New("it doesn't respond"))
-			late = append(late, fmt.Sprintf("follower replica %d on node %d at %s: %v", id, peer.GetId(), peer.GetAddr(), cause))
+// poll returns the result of r, or the channel to wait for. l.mu is held.
+func (l *leadership) poll(r *leader.Request) (<-chan struct{}, error) {
+	switch {
+	case l.region.m.ctx.Err() != nil:
+		return nil, metasrv.ErrNotReady.With("the datanode is stopping")
+	case l.ctx.Err() != nil:
+		return nil, context.Cause(l.ctx)
+	}
+	if err := l.core.Poll(r, l.now()); !errors.Is(err, leader.ErrPending) {
+		return nil, err
+	}
+	if l.changed == nil {
+		l.changed = make(chan struct{})
+	}
+	return l.changed, nil
+}
+
+// checkRoute returns the refusal of a rule as an InvalidRouteError.
+func (l *leadership) checkRoute(rule func(*leader.Leader) error) (err error) {
+	l.step(func() { err = rule(l.core) })
+	if err != nil {
+		return l.region.m.state(l.region.id).invalidRoute(err.Error())
+	}
+	return nil
+}
+
+// tick lets the core change the in-sync set. joins counts down the followers that may join.
+func (l *leadership) tick(elapsed time.Duration, joins *int) {
+	m := l.region.m
+	advice := m.advice()
+	var stalled bool
+	l.step(func() { stalled = l.core.Tick(elapsed, advice) })
+	// A leader with a failing disk keeps its followers in the set, so that they can take over.
+	mayShrink := stalled && m.conditionOf(m.cfg.Store.ProbeDisk()) != diskFails
+	l.step(func() {
+		if l.ctx.Err() == nil {
+			l.core.Reconcile(l.now(), mayShrink, joins)
 		}
+	})
+}
+
+// HandleInSyncResult implements client.HeartbeatConfig.OnInSyncResult.
+func (m *Manager) HandleInSyncResult(result *metasrvpb.InSyncResult) {
+	id := metasrv.RegionID(result.GetRegionId())
+	l := m.region(id).leading.Load()
+	if l == nil {
+		return
 	}
-	slices.Sort(late)
-	if !l.refresh().Valid {
-		late = append(late, "this node has no lease, and only metasrv can take a follower out of the in-sync set")
+	if result.GetRefused() != "" {
+		m.cfg.Logger.Warn("another in-sync set was refused", "region_id", id, "replica_id", l.replica, "reason", result.GetRefused())
 	}
-	return ErrFollowerFailed.With("region %s: %s", l.region.id, strings.Join(late, "; "))
+	var config *metasrvpb.RegionConfig
+	l.step(func() { config = l.core.ReceiveResult(result, l.now()) })
+	if config == nil {
+		return
+	}
+	m.spawn(func() {
+		err := m.withStorage(m.ctx, id, func(_ *region, state ReplicaState) error {
+			if !state.Leads() || state.Epoch != l.epoch || state.ConfVersion >= config.GetConfVersion() {
+				return nil
+			}
+			return m.storeAssignment(m.ctx, state, assignmentIn(config, l.replica))
+		})
+		if err != nil && m.ctx.Err() == nil {
+			m.cfg.Logger.Warn("configuration of a region was not stored, metasrv will name it again", "region_id", id, "replica_id", l.replica, "error", err)
+		}
+		m.cfg.Heartbeats.Beat()
+	})
 }

@@ -8,15 +8,13 @@ import (
 	"time"
 
 	"golang.org/x/sync/semaphore"
+
+	"github.com/metasrv/metasrv/client/datanode/internal/leader"
 )
 
 const (
 	// monitorInterval is how often the disk and the followers are checked.
 	monitorInterval = 200 * time.Millisecond
-	// probeInterval is how often one follower on each quiet node is probed, on at most maxProbes
-	// nodes.
-	probeInterval = time.Second
-	maxProbes     = 100
 	// The followers of a restarted node join over joinRounds checks, but at least minJoins in each.
 	// Each join makes all replicas store a configuration, and a burst of these would delay writes.
 	minJoins, joinRounds = 16, 50
@@ -48,9 +46,9 @@ func (m *Manager) monitor() {
 		last = time.Now()
 		joins := max(minJoins, len(all)/joinRounds)
 		for _, l := range all {
-			l.reconcileInSyncSet(elapsed, &joins)
+			l.tick(elapsed, &joins)
 		}
-		if time.Since(probed) >= probeInterval {
+		if time.Since(probed) >= leader.ProbeInterval {
 			probed = last
 			probeNodes(all, last)
 		}
@@ -94,36 +92,13 @@ func (m *Manager) awaitContactSlot(ctx context.Context, node uint64) (release fu
 	return awaitSlot(ctx, slots, monitorInterval, func(*atomic.Bool) {})
 }
 
-// probeNodes finds restarts of other nodes, and then probes all followers there. Otherwise an idle
-// region would miss that a follower has lost writes, and couldn't trust its new process when
-// metasrv goes down.
+// probeNodes runs one round of a leader.NodeProber.
 func probeNodes(all []*leadership, now time.Time) {
-	each := func(visit func(f *Follower, node uint64)) {
-		for _, l := range all {
-			l.mu.Lock()
-			for _, f := range l.followers {
-				visit(f, f.config.GetPeer().GetId())
-			}
-			l.mu.Unlock()
-		}
+	prober := leader.NewNodeProber()
+	for _, l := range all {
+		l.step(func() { prober.Collect(l.core) })
 	}
-	type contact struct {
-		at          time.Time
-		incarnation uint64
+	for _, l := range all {
+		l.step(func() { prober.Probe(l.core, now) })
 	}
-	latest := map[uint64]contact{}
-	each(func(f *Follower, node uint64) {
-		if f.ackedAt.After(latest[node].at) {
-			latest[node] = contact{f.ackedAt, f.incarnation}
-		}
-	})
-	probed := map[uint64]bool{}
-	each(func(f *Follower, node uint64) {
-		f.nodeSilent = !latest[node].at.IsZero() && now.Sub(latest[node].at) > probeInterval+stallTimeout
-		quiet := now.Sub(latest[node].at) > probeInterval/2 && !probed[node] && len(probed) < maxProbes
-		if f.idle() && (quiet || f.incarnation != latest[node].incarnation) {
-			probed[node] = true
-			f.probe()
-		}
-	})
 }

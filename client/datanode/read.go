@@ -2,16 +2,11 @@ package datanode
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"time"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/datanode/internal/leader"
 )
-
-// confirmTimeout is how long a read waits for followers to confirm the epoch.
-const confirmTimeout = time.Second
 
 // Read is like Node.Read.
 func (m *Manager) Read(ctx context.Context, route *Route, read func() error) error {
@@ -19,7 +14,7 @@ func (m *Manager) Read(ctx context.Context, route *Route, read func() error) err
 	if err != nil {
 		return err
 	}
-	if err := l.confirm(ctx); err != nil {
+	if err := l.await(ctx, leader.BeforeRead()); err != nil {
 		return err
 	}
 	// read may see a write that is still being stored. An error, such as "not found", may show it
@@ -33,7 +28,10 @@ func (m *Manager) Read(ctx context.Context, route *Route, read func() error) err
 	if err != nil {
 		return err
 	}
-	return l.await(ctx, replicationTimeout, func(f *Follower) bool { return f.match.Seq >= last }, func(client.LeaseStatus) error { return readErr })
+	if err := l.await(ctx, leader.AfterRead(last)); err != nil {
+		return err
+	}
+	return readErr
 }
 
 // ReadIndex confirms that route names the region's leader, and returns the last entry that may have
@@ -46,37 +44,16 @@ func (m *Manager) ReadIndex(ctx context.Context, route *Route, follower metasrv.
 	if err != nil {
 		return 0, err
 	}
-	if err := l.confirm(ctx); err != nil {
+	if err := l.await(ctx, leader.BeforeRead()); err != nil {
 		return 0, err
 	}
 	state := m.state(l.region.id)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if f := l.followers[uint64(follower)]; follower != 0 && (f == nil || !f.required()) {
+	if follower != 0 && !l.core.Requires(follower) {
 		return 0, state.invalidRoute(fmt.Sprintf("replica %s is not in sync", follower))
 	}
-	return max(l.committed, l.inherited.Seq), nil
-}
-
-// confirm returns nil if no other replica had begun to lead at some moment during the call. A lease
-// shows that. Without a lease, all required followers must still accept the epoch.
-func (l *leadership) confirm(ctx context.Context) error {
-	var responded func(*Follower) bool
-	err := l.await(ctx, confirmTimeout, func(f *Follower) bool { return f.compared }, func(lease client.LeaseStatus) error {
-		if err := l.checkLease(lease, false); err != nil || lease.Valid {
-			return err
-		}
-		responded = newProbes()
-		return nil
-	})
-	if responded == nil {
-		return err
-	}
-	err = l.await(ctx, confirmTimeout, responded, func(lease client.LeaseStatus) error { return l.checkLease(lease, false) })
-	if errors.Is(err, ErrFollowerFailed) {
-		return metasrv.ErrNoLease.With("%v", err)
-	}
-	return err
+	return l.core.LastAcknowledged().Seq, nil
 }
 
 // LookupInSync is like Lookup for a read that may be stale. It refuses a replica that is not in
@@ -86,7 +63,7 @@ func (n *Node[R]) LookupInSync(route *Route) (r R, err error) {
 	if err != nil {
 		return r, err
 	}
-	inSync := replicaIn(s.Config, uint64(s.ID)).GetInSync() && n.manager.region(s.Region).verified.Load()
+	inSync := leader.ReplicaIn(s.Config, uint64(s.ID)).GetInSync() && n.manager.region(s.Region).verified.Load()
 	if !inSync || s.isSealed() || s.Epoch < route.GetLeaderEpoch() {
 		return r, s.invalidRoute("the replica on this datanode may lack writes")
 	}
@@ -101,57 +78,37 @@ func (n *Node[R]) LookupInSync(route *Route) (r R, err error) {
 // that fails or takes a second. It returns Progress.Committed, or an error if the node doesn't
 // lead.
 func (n *Node[R]) ProbeFollowers(ctx context.Context, region metasrv.RegionID) (committed uint64, err error) {
-	l, hasLog, err := n.leadershipWithLog(region)
+	l, end, err := n.leadershipWithLog(region)
 	if err != nil {
 		return 0, err
 	}
-	for _, done := range []func(*Follower) bool{hasLog, newProbes()} {
-		err := l.await(ctx, confirmTimeout, func(f *Follower) bool { return done(f) || f.err != nil }, func(client.LeaseStatus) error { return nil })
-		if err != nil && !errors.Is(err, ErrFollowerFailed) {
-			return 0, err
-		}
+	if err := l.await(ctx, leader.AnnounceCommit(end)); err != nil {
+		return 0, err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.committed, ctx.Err()
+	return l.core.Committed(), ctx.Err()
 }
 
 // AwaitFollowers waits until each required follower of a region has the log, and has responded to
 // one more CatchUp. It returns ErrFollowerFailed if one fails or takes a second. The other
 // followers must respond to one more CatchUp before they join the in-sync set.
 func (n *Node[R]) AwaitFollowers(ctx context.Context, region metasrv.RegionID) error {
-	l, hasLog, err := n.leadershipWithLog(region)
+	l, end, err := n.leadershipWithLog(region)
 	if err != nil {
 		return err
 	}
-	responded := newProbes()
-	return l.await(ctx, confirmTimeout, func(f *Follower) bool { return responded(f) && hasLog(f) }, func(client.LeaseStatus) error {
-		l.probeBeforeJoins()
-		return nil
-	})
+	return l.await(ctx, leader.ReachFollowers(end))
 }
 
-// leadershipWithLog returns the leadership of a region, and a function that reports whether a
-// follower has the leader's current log.
-func (n *Node[R]) leadershipWithLog(region metasrv.RegionID) (l *leadership, hasLog func(*Follower) bool, err error) {
+// leadershipWithLog returns the leadership of a region, and the last entry of its log.
+func (n *Node[R]) leadershipWithLog(region metasrv.RegionID) (l *leadership, end uint64, err error) {
 	state := n.manager.state(region)
 	if state.Leads() {
 		l = n.manager.region(region).leading.Load()
 	}
 	if l == nil {
-		return nil, nil, state.invalidRoute("the replica on this datanode is no region leader")
+		return nil, 0, state.invalidRoute("the replica on this datanode is no region leader")
 	}
-	return l, func(f *Follower) bool { return f.match.Seq >= state.LogEnd.Seq }, nil
-}
-
-// newProbes returns a function that probes each follower once, and reports whether it has
-// responded.
-func newProbes() func(*Follower) bool {
-	probes := map[*Follower]uint64{}
-	return func(f *Follower) bool {
-		if probes[f] == 0 {
-			probes[f] = f.probe()
-		}
-		return f.probesAnswered >= probes[f]
-	}
+	return l, state.LogEnd.Seq, nil
 }

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client/datanode/internal/leader"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -48,6 +49,11 @@ type region struct {
 	schemaError   string
 }
 
+// origin returns what this process knows about the log. A Store that saves no writes needs no fork.
+func (g *region) origin() leader.Origin {
+	return leader.Origin{StartConfig: g.startConfig, Verified: g.verified.Load() || !g.m.savesRollbacks(), RequestedFork: g.requestedFork.Load()}
+}
+
 // lead makes the leadership match the stored Assignment.
 func (g *region) lead() {
 	g.mu.Lock()
@@ -60,7 +66,7 @@ func (g *region) lead() {
 		l := g.leading.Load()
 		g.stopLeadingLocked(math.MaxUint64)
 		if l != nil && state.Damage != nil {
-			g.acknowledged.Store(new(l.lastAcknowledged()))
+			l.step(func() { g.acknowledged.Store(new(Position(l.core.LastAcknowledged()))) })
 		}
 		return
 	}

@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
-	"strings"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
@@ -44,7 +43,7 @@ func (m *Manager) Report() client.HeartbeatReport {
 		report.Health.Copying = report.Health.GetCopying() || s.Role == learnerRole
 		stat.SchemaVersion, stat.SchemaError = s.schemaVersion(), g.lastSchemaError()
 		if l := g.leading.Load(); l != nil {
-			stat.ReplicaStates = l.followerStates()
+			l.step(func() { stat.ReplicaStates = l.core.ReplicaStates() })
 		}
 		m.cfg.Store.FillStat(stat)
 		if hash := m.lastHash(s); hash != nil {
@@ -106,21 +105,6 @@ func (m *Manager) StartHash(ctx context.Context, region metasrv.RegionID) (uint6
 	}
 	s := m.state(region)
 	return m.cfg.Store.(HashStore).StartHash(Unthrottled(ctx), &Route{RegionId: uint64(region), ReplicaId: uint64(s.ID), LeaderEpoch: s.Epoch})
-}
-
-func (l *leadership) followerStates() (list []*metasrvpb.ReplicaState) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, r := range l.config.GetReplicas() {
-		if f := l.followers[r.GetReplicaId()]; f != nil {
-			state := &metasrvpb.ReplicaState{ReplicaId: f.id, LogEpoch: f.match.Epoch, LogSequence: f.match.Seq, CaughtUp: f.caughtUp()}
-			if f.err != nil && !f.matchKnown {
-				state.Error = strings.ToValidUTF8(f.err.Error(), "?")
-			}
-			list = append(list, state)
-		}
-	}
-	return list
 }
 
 // Describe implements client.HeartbeatConfig.Describe.

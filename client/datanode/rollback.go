@@ -1,12 +1,12 @@
 package datanode
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"os"
 
 	"github.com/metasrv/metasrv/client/datanode/internal/dirsize"
+	"github.com/metasrv/metasrv/client/datanode/internal/leader"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -32,19 +32,9 @@ func (m *Manager) savesRollbacks() bool {
 	return ok
 }
 
-func (p Position) isAfter(o Position) bool {
-	return cmp.Or(cmp.Compare(p.Epoch, o.Epoch), cmp.Compare(p.Seq, o.Seq)) > 0
-}
-
 // saveRollback saves the entries that one of the forks has left behind. g.storage is held.
 func (g *region) saveRollback(state ReplicaState, forks []*metasrvpb.Fork) error {
-	after := state.LogEnd
-	for _, f := range forks {
-		at := Position{f.GetLogEpoch(), f.GetLogSequence()}
-		if f.GetLeaderEpoch() > max(state.LogEnd.Epoch, g.followedEpoch) && after.isAfter(at) {
-			after = at
-		}
-	}
+	after := Position(leader.SaveAfter(leader.Position(state.LogEnd), g.followedEpoch, forks))
 	store, ok := g.m.cfg.Store.(RollbackStore)
 	if !ok || after == state.LogEnd || state.Damage != nil {
 		return nil

@@ -123,7 +123,11 @@ func (g *region) setSchema(ctx context.Context, i *metasrvpb.SetSchema) error {
 	}
 	g.schemaChanged, g.schemaError = nil, ""
 	if l := g.leading.Load(); l != nil {
-		l.publishSchema(g.m.state(g.id).Table)
+		table := g.m.state(g.id).Table
+		l.step(func() {
+			l.table = table
+			l.core.SetSchema(table.GetSchema().GetVersion())
+		})
 	}
 	return nil
 }
@@ -160,26 +164,4 @@ func (g *region) lastSchemaError() string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.schemaError
-}
-
-// publishSchema has the schema of table sent to the followers.
-func (l *leadership) publishSchema(table *metasrvpb.Table) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.table = table
-	for _, f := range l.followers {
-		f.signal()
-	}
-}
-
-// hasSchema reports whether the follower has acknowledged the leader's schema. l.mu is held.
-func (f *Follower) hasSchema() bool { return f.schemaVersion >= f.l.table.GetSchema().GetVersion() }
-
-// addSchema adds the leader's schema version to route, and the schema if f may lack it. l.mu is
-// held.
-func (f *Follower) addSchema(route *Route) {
-	table := f.l.table
-	if route.SchemaVersion = table.GetSchema().GetVersion(); route.SchemaVersion != 0 && (!f.hasSchema() || f.err != nil) {
-		route.Schema = &metasrvpb.SetSchema{TableId: table.GetId(), TableName: table.GetTableName(), Schema: table.GetSchema()}
-	}
 }

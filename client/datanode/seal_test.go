@@ -10,6 +10,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/datanode/internal/leader"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router/partition"
 )
@@ -20,7 +21,7 @@ func TestSealStopsAWriteThatWaits(t *testing.T) {
 		w.promote(configWith(2, 1, inSync()))
 		result := make(chan error)
 		go func() { result <- w.write() }()
-		time.Sleep(stallTimeout / 3)
+		time.Sleep(leader.StallTimeout / 3)
 		sealed := configWith(2, 2, inSync())
 		sealed.Lineage = &metasrvpb.Lineage{Sealed: true}
 		w.promote(sealed)

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client/datanode/internal/leader"
 	"github.com/metasrv/metasrv/client/startup"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -84,7 +85,7 @@ func (m *Manager) CatchUpRequest() *metasrvpb.CheckCatchUpRequest {
 			continue
 		}
 		config := m.state(id).Config
-		leader := replicaIn(config, config.GetLeaderReplicaId()).GetPeer().GetId()
+		leader := leader.ReplicaIn(config, config.GetLeaderReplicaId()).GetPeer().GetId()
 		if byLeader[leader]++; byLeader[leader] <= unconfirmedPerLeader && len(request.UnconfirmedRegionIds) < metasrv.MaxUnconfirmedRegions {
 			request.UnconfirmedRegionIds = append(request.UnconfirmedRegionIds, uint64(id))
 		}

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client/datanode/internal/leader"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -52,20 +53,10 @@ func assignmentIn(config *metasrvpb.RegionConfig, id metasrv.ReplicaID) Assignme
 	a := Assignment{Role: followerRole, Epoch: config.GetLeaderEpoch(), ConfVersion: config.GetConfVersion(), Config: config}
 	if config.GetLeaderReplicaId() == uint64(id) {
 		a.Role = leaderRole
-	} else if replicaIn(config, uint64(id)).GetLearner() {
+	} else if leader.ReplicaIn(config, uint64(id)).GetLearner() {
 		a.Role = learnerRole
 	}
 	return a
-}
-
-// replicaIn returns a replica of config, or nil.
-func replicaIn(config *metasrvpb.RegionConfig, id uint64) *metasrvpb.ReplicaConfig {
-	for _, r := range config.GetReplicas() {
-		if r.GetReplicaId() == id {
-			return r
-		}
-	}
-	return nil
 }
 
 func (a Assignment) checkNotStale(epoch, conf uint64) error {

@@ -1,27 +1,18 @@
 package datanode
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/datanode/internal/leader"
 )
 
-const (
-	// promotionTimeout is how long a request waits for the first lease of its epoch. Frontends may
-	// learn of an election before the new leader does.
-	promotionTimeout = 500 * time.Millisecond
-	// replicationTimeout is how long a write waits for followers, without the grace period.
-	replicationTimeout = 4 * time.Second
-	// A follower may take slowdownFactor times as long for a write as the leader, up to
-	// maxGracePeriod.
-	slowdownFactor = 3
-	maxGracePeriod = 10 * time.Second
-)
+// promotionTimeout is how long a request waits for the first lease of its epoch. Frontends may learn
+// of an election before the new leader does.
+const promotionTimeout = 500 * time.Millisecond
 
 // Append describes the entries that the callback of Manager.Write adds.
 type Append struct {
@@ -62,7 +53,7 @@ func (m *Manager) leadershipFor(ctx context.Context, route *Route) (*leadership,
 	if l == nil || l.epoch != epoch || !lease.Leads {
 		return nil, state.invalidRoute("the replica on this datanode is no region leader")
 	}
-	return l, l.checkNotSealed()
+	return l, l.checkRoute((*leader.Leader).Admit)
 }
 
 // CheckWrite returns the error with which Write would refuse route at once. Use it before queueing
@@ -72,39 +63,30 @@ func (m *Manager) CheckWrite(ctx context.Context, route *Route) error {
 	return err
 }
 
-// admitWrite returns the leadership for a write, and the end of its log.
-func (m *Manager) admitWrite(ctx context.Context, route *Route) (l *leadership, last uint64, err error) {
+// admitWrite returns the leadership for a write, and what the write must wait for.
+func (m *Manager) admitWrite(ctx context.Context, route *Route) (l *leadership, r *leader.Request, err error) {
 	if l, err = m.leadershipFor(ctx, route); err != nil {
-		return nil, 0, err
+		return nil, nil, err
 	}
 	if err := m.cfg.Store.LastDiskError(); err != nil {
-		return nil, 0, fmt.Errorf("region %s: %w", l.region.id, err)
+		return nil, nil, fmt.Errorf("region %s: %w", l.region.id, err)
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l, l.last, cmp.Or(l.checkMinInSync(), l.checkLease(l.refresh(), true))
+	l.step(func() { r, err = l.core.BeforeAppend(l.now()) })
+	return l, r, err
 }
 
 // Write is like Node.Write. It first waits for earlier writes, so that a stalled follower doesn't
 // let the log grow.
 func (m *Manager) Write(ctx context.Context, route *Route, store func(Append) error) error {
-	l, last, err := m.admitWrite(ctx, route)
+	l, admission, err := m.admitWrite(ctx, route)
 	if err != nil {
 		return err
 	}
-	hasLast, a := func(f *Follower) bool { return f.compared && f.hasSchema() && f.match.Seq >= last }, Append{Epoch: l.epoch}
-	err = l.await(ctx, replicationTimeout, hasLast, func(lease client.LeaseStatus) error {
-		a.Committed, a.Replicated = l.committed, len(l.followers) > 0
-		return cmp.Or(l.checkMinInSync(), l.checkLease(lease, true))
-	})
-	if err != nil {
+	if err := l.await(ctx, admission); err != nil {
 		return err
 	}
-	if err := l.awaitVerified(ctx); err != nil {
-		return err
-	}
-	var grace time.Duration
-	var grown bool
+	a := Append{Epoch: l.epoch, Committed: admission.Committed, Replicated: admission.Replicated}
+	var replication *leader.Request
 	var storeErr error
 	err = m.withStorage(ctx, l.region.id, func(_ *region, before ReplicaState) error {
 		began := time.Now() // the followers may wait as long for their slots
@@ -115,46 +97,26 @@ func (m *Manager) Write(ctx context.Context, route *Route, store func(Append) er
 		if err := before.checkSchema(route.GetSchemaVersion()); err != nil {
 			return err
 		}
-		if err := l.checkNotSealed(); err != nil { // the reported end of the log must be final
+		if err := l.checkRoute((*leader.Leader).CheckAppend); err != nil {
 			return err
 		}
 		storeErr = m.storeWrite(before, true, func() error { return store(a) })
 		m.recordError(l.region.id, storeErr)
 		end := m.state(l.region.id).LogEnd
-		last, grown, grace = end.Seq, end != before.LogEnd, min(slowdownFactor*time.Since(began), maxGracePeriod)
-		if storeErr == nil && grown && (end.Epoch != l.epoch || end.Seq <= before.LogEnd.Seq) {
+		write := leader.Write{LogEnd: end.Seq, Empty: end == before.LogEnd, Took: time.Since(began)}
+		if storeErr == nil && !write.Empty && (end.Epoch != l.epoch || end.Seq <= before.LogEnd.Seq) {
 			return metasrv.ErrInternal.With("region %s: a write in epoch %d has moved LogEnd from %v to %v", l.region.id, l.epoch, before.LogEnd, end)
 		}
-		l.publish(last, grace)
+		l.step(func() { replication = l.core.Append(write) })
 		return nil
 	})
-	if err == nil && !grown {
-		err = l.confirm(ctx) // no follower takes part in this write
-	}
 	if err != nil {
 		return err
 	}
-	return l.await(ctx, replicationTimeout+grace, hasLast, func(lease client.LeaseStatus) error {
-		if l.checkLease(lease, true) != nil {
-			return metasrv.ErrOutcomeUnknown.With("the lease of region %s in epoch %d ended before the write was complete", l.region.id, l.epoch)
-		}
-		if err := l.checkMinInSync(); err != nil {
-			return metasrv.ErrOutcomeUnknown.With("a follower failed during the write: %v", err)
-		}
-		return storeErr // a refusal, such as "exists", is a read
-	})
-}
-
-// publish has the log sent to the followers, up to last.
-func (l *leadership) publish(last uint64, grace time.Duration) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if last > l.last {
-		l.last, l.gracePeriod = last, grace
-		for _, f := range l.followers {
-			f.signal()
-		}
+	if err := l.await(ctx, replication); err != nil {
+		return err
 	}
+	return storeErr // a refusal, such as "exists", is a read
 }
 
 // Follow is like Node.Follow.
@@ -170,7 +132,7 @@ func (m *Manager) Follow(ctx context.Context, route *Route, store func() error) 
 			return err
 		case state.isFilling():
 			return metasrv.ErrNotReady.With("region %s: the replica has not heard from metasrv yet that the region is in use", g.id)
-		case epoch < state.Epoch || epoch == state.Epoch && state.Role == leaderRole:
+		case !leader.MayFollow(route, state.Epoch, state.Role):
 			return state.invalidRoute(fmt.Sprintf("the replica doesn't follow a leader of epoch %d", epoch))
 		case epoch > state.Epoch:
 			g.stopLeading(epoch)
@@ -197,7 +159,7 @@ func (m *Manager) Follow(ctx context.Context, route *Route, store func() error) 
 			return err
 		}
 		stored := m.state(g.id)
-		g.noteFollowed(route, stored.LogEnd)
+		g.verified.Store(leader.VerifiedByFollowing(g.verified.Load(), route, stored.LogEnd.Seq))
 		if stored.LogEnd.Seq >= route.GetLogSequence() {
 			g.reached.Store(true)
 		}

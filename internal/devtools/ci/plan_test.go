@@ -62,7 +62,7 @@ func TestRequiredStagesAreNeverDeferred(t *testing.T) {
 		"router/change_elect.go":                       {"schedules"},
 		"scheduler/failover/planner.go":                {"schedules"},
 		"client/region_keeper.go":                      {"schedules"},
-		"client/datanode/in_sync.go":                   {"schedules", "kit-history"},
+		"client/datanode/write.go":                     {"schedules", "kit-history"},
 		"client/datanode/internal/sharedlog/record.go": {"kit-history", "upgrade"},
 		"client/datanode/replicated/shared_region.go":  {"shared-storage"},
 		"internal/objectlog/checkpoint.go":             {"shared-storage", "upgrade"},

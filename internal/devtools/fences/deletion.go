@@ -29,17 +29,17 @@ var deletionChecks = []safetyCheck{
 	},
 	{
 		name:   "a replica saves the writes that a fork has left behind",
-		module: ".", file: "client/datanode/rollback.go", pkg: "./server/regionsim", test: "TestWritesOfAnOutOfSyncReplicaAreSaved",
-		original: "if !ok || after == state.LogEnd", mutated: "if true || !ok || after == state.LogEnd",
+		module: ".", file: leaderRules + "replica.go", pkg: "./server/regionsim", test: "TestWritesOfAnOutOfSyncReplicaAreSaved",
+		original: "return after", mutated: "return end",
 	},
 	{
 		name:   "a restarted leader forks if a replica may have been removed",
-		module: ".", file: "client/datanode/fork.go", pkg: "./server/regionsim", test: "TestWritesOnTheSourceOfAMoveAreSaved",
-		original: "if l.region.mayHaveMissedRemoval(l.config) {", mutated: "if false {",
+		module: ".", file: leaderRules + "fork.go", pkg: "./server/regionsim", test: "TestWritesOnTheSourceOfAMoveAreSaved",
+		original: "if l.origin.mayHaveMissedRemoval(l.config) {", mutated: "if false {",
 	},
 	{
 		name:   "the need for a fork outlasts a restart",
-		module: ".", file: "client/datanode/fork.go", pkg: "./server/regionsim", test: "TestNeedForAForkOutlastsARestart",
+		module: ".", file: leaderRules + "fork.go", pkg: "./server/regionsim", test: "TestNeedForAForkOutlastsARestart",
 		original: "start == nil || hasForkMarker(start)", mutated: "start == nil",
 	},
 	{

@@ -37,20 +37,20 @@ type safetyCheck struct {
 	env []string
 }
 
-var safetyChecks = slices.Concat([]safetyCheck{
+var safetyChecks = withLeaderSchedules(slices.Concat([]safetyCheck{
 	{
 		name:   "the lease is checked before a write is acknowledged",
-		module: ".", file: "client/datanode/write.go", pkg: "./client/datanode", test: "TestLeaseEndsDuringAWrite",
-		original: "if l.checkLease(lease, true) != nil {", mutated: "if false {",
+		module: ".", file: leaderRules + "write.go", pkg: "./client/datanode", test: "TestLeaseEndsDuringAWrite",
+		original: "if l.checkLease(now.Lease, true) != nil {", mutated: "if false {",
 	},
 	{
 		name:   "without a lease, a restarted follower doesn't count",
-		module: ".", file: "client/datanode/leadership.go", pkg: "./client/datanode", test: "TestRequestsWithoutALease",
+		module: ".", file: leaderRules + "lease.go", pkg: "./client/datanode", test: "TestRequestsWithoutALease",
 		original: "f.incarnation != f.trustedIncarnation || ", mutated: "",
 	},
 	{
 		name:   "the result of an earlier change doesn't end a join",
-		module: ".", file: "client/datanode/in_sync.go", pkg: "./client/datanode", test: "TestLateResultDoesNotCancelTheNextJoin",
+		module: ".", file: leaderRules + "in_sync.go", pkg: "./client/datanode", test: "TestLateResultDoesNotCancelTheNextJoin",
 		original: "!proto.Equal(result.GetChange(), asked)", mutated: "false",
 	},
 	{
@@ -75,13 +75,13 @@ var safetyChecks = slices.Concat([]safetyCheck{
 	},
 	{
 		name:   "a sealed leader refuses reads",
-		module: ".", file: "client/datanode/write.go", pkg: "./server/regionsim", test: "TestSealedRegionServesNobodyWithoutMetasrv",
-		original: "return l, l.checkNotSealed()", mutated: "return l, nil",
+		module: ".", file: leaderRules + "request.go", pkg: "./server/regionsim", test: "TestSealedRegionServesNobodyWithoutMetasrv",
+		original: "Admit() error { return l.checkNotSealed() }", mutated: "Admit() error { return nil }",
 	},
 	{
 		name:   "a sealed leader stores no write that it had admitted",
-		module: ".", file: "client/datanode/write.go", pkg: "./client/datanode", test: "TestSealStopsAWriteThatWaits",
-		original: "l.checkNotSealed(); err != nil", mutated: "l.checkNotSealed(); false",
+		module: ".", file: leaderRules + "write.go", pkg: "./client/datanode", test: "TestSealStopsAWriteThatWaits",
+		original: "return l.checkNotSealed()", mutated: "return nil",
 	},
 	{
 		name:   "a shared seal is not reported during a write",
@@ -211,15 +211,15 @@ var safetyChecks = slices.Concat([]safetyCheck{
 	},
 	{
 		name:   "followers refuse an older epoch",
-		module: ".", file: "client/datanode/write.go", pkg: "./client/datanode", test: "TestFollowRefusesOldEpochs",
-		original: "case epoch < state.Epoch || ", mutated: "case ",
+		module: ".", file: leaderRules + "replica.go", pkg: "./client/datanode", test: "TestFollowRefusesOldEpochs",
+		original: "return route.GetLeaderEpoch() > epoch", mutated: "return true",
 	},
 	{
 		name:   "DropRegion names the replica",
 		module: ".", file: "client/datanode/instruct.go", pkg: "./client/datanode", test: "TestLateDrop",
 		original: "case uint64(s.ID) != replica:", mutated: "case false:",
 	},
-}, schemaChecks, restoreChecks, dataVersionChecks, deletionChecks, sharedChecks, objectLogChecks, sharedNodeChecks, outcomeChecks)
+}, schemaChecks, restoreChecks, dataVersionChecks, deletionChecks, sharedChecks, objectLogChecks, sharedNodeChecks, outcomeChecks))
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)

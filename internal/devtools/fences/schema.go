@@ -19,7 +19,7 @@ var schemaChecks = []safetyCheck{
 	},
 	{
 		name:   "a write waits until the followers have its schema",
-		module: ".", file: "client/datanode/write.go", pkg: "./client/datanode", test: "TestFollowerThatIgnoresSchemasLeaves",
+		module: ".", file: leaderRules + "write.go", pkg: "./client/datanode", test: "TestFollowerThatIgnoresSchemasLeaves",
 		original: "f.compared && f.hasSchema()", mutated: "f.compared",
 	},
 	{

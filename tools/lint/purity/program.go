@@ -21,7 +21,7 @@ const (
 var purePackages = []string{
 	"audit", "auth/...", "catalog/...", "config/...", "kv/...", "lock/...", "procedure/...", "router/...",
 	"heartbeat/internal/registry", "internal/events", "internal/quota", "internal/stops", "internal/watermark",
-	"raftfsm/machine/...", "scheduler/decision/...",
+	"raftfsm/machine/...", "scheduler/decision/...", "client/datanode/internal/leader",
 }
 
 // code is a file, a function, a closure or the declaration of a variable.

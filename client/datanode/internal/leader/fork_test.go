@@ -1,4 +1,4 @@
-package datanode
+package leader
 
 import (
 	"testing"
@@ -29,8 +29,8 @@ func TestMayHaveMissedRemoval(t *testing.T) {
 		"marker of a removal":     {marked, stored, true},
 		"no stored configuration": {nil, config(1, 1, 1), true},
 	} {
-		g := &region{startConfig: test.start}
-		if got := g.mayHaveMissedRemoval(test.current); got != test.want {
+		origin := Origin{StartConfig: test.start}
+		if got := origin.mayHaveMissedRemoval(test.current); got != test.want {
 			t.Errorf("%s: got %t, want %t", name, got, test.want)
 		}
 	}

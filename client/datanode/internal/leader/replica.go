@@ -1,0 +1,59 @@
+package leader
+
+import (
+	"cmp"
+
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// This file has the rules that a leader relies on in the replicas that follow it.
+
+// Position identifies a log entry. See datanode.Position.
+type Position struct{ Epoch, Seq uint64 }
+
+func (p Position) isAfter(o Position) bool {
+	return cmp.Or(cmp.Compare(p.Epoch, o.Epoch), cmp.Compare(p.Seq, o.Seq)) > 0
+}
+
+// ReplicaIn returns a replica of config, or nil.
+func ReplicaIn(config *metasrvpb.RegionConfig, id uint64) *metasrvpb.ReplicaConfig {
+	for _, r := range config.GetReplicas() {
+		if r.GetReplicaId() == id {
+			return r
+		}
+	}
+	return nil
+}
+
+// MayFollow reports whether a replica with the given stored epoch and role accepts a request with
+// route. It must store a newer epoch before it responds.
+func MayFollow(route *datanodepb.Route, epoch uint64, role metasrvpb.ReplicaRole) bool {
+	if route.GetLeaderEpoch() == epoch {
+		return role != metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER
+	}
+	return route.GetLeaderEpoch() > epoch
+}
+
+// SaveAfter returns the entry after which a log that ends at end has writes that one of the forks
+// has left behind. It returns end if there are none. followed is the last epoch in which the
+// process has followed.
+func SaveAfter(end Position, followed uint64, forks []*metasrvpb.Fork) Position {
+	after := end
+	for _, f := range forks {
+		at := Position{f.GetLogEpoch(), f.GetLogSequence()}
+		if f.GetLeaderEpoch() > max(end.Epoch, followed) && after.isAfter(at) {
+			after = at
+		}
+	}
+	return after
+}
+
+// VerifiedByFollowing returns Origin.Verified after a request with route has brought the log to
+// end. An unverified leader may add the replica to the in-sync set although both lack writes.
+func VerifiedByFollowing(was bool, route *datanodepb.Route, end uint64) bool {
+	if route.VerifiedSequence != nil {
+		return was || end >= route.GetVerifiedSequence()
+	}
+	return was && len(route.GetForks()) == 0 // a leader of an earlier release sends neither
+}

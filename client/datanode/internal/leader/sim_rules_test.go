@@ -1,0 +1,157 @@
+package leader
+
+import "math/bits"
+
+// history has what the clients of a simulation have seen, and checks the rules against it.
+type history struct {
+	// lastWrite is the last write that a leader has stored. acknowledged has those that a client
+	// has seen succeed, or has read.
+	lastWrite, acknowledged writes
+	// setBack has the writes that a disk has lost by going back to an image. Later leaders may lack
+	// them, but no replica may remove them before they are in saved.
+	setBack, saved writes
+	leaders        []leaderStart
+}
+
+// leaderStart is the beginning of a leadership.
+type leaderStart struct {
+	replica, epoch uint64
+	inherited      writes
+	// mayLack has the writes that disks had lost until then.
+	mayLack writes
+}
+
+func (s *simulation) recordLeader(n *node) {
+	s.leaders = append(s.leaders, leaderStart{n.replica, n.epoch, n.log.writes(), s.setBack})
+}
+
+// clientWrite sends a write to n, if n believes that it leads. An empty write only reads.
+func (s *simulation) clientWrite(n *node, empty bool, succeeded func()) {
+	l := n.leading
+	if l == nil {
+		return
+	}
+	checkRead := s.beginRead(l)
+	var seen entries
+	schema := n.schema
+	l.write(func() Write {
+		if s.metasrv.sealed == l && !empty {
+			s.failf("node %d stores a write after it has reported its seal", n.id)
+		}
+		if empty = empty || s.lastWrite == 1<<63; !empty {
+			s.lastWrite = max(1, s.lastWrite<<1)
+			n.log = append(n.log[:len(n.log):len(n.log)], entry{l.epoch, s.lastWrite})
+			s.note("node %d stores write %d at %v", n.id, bits.TrailingZeros64(uint64(s.lastWrite)), n.log.end())
+		}
+		s.checkSchema(l, schema)
+		seen, schema = n.log, n.schema
+		return Write{LogEnd: n.log.end().Seq, Empty: empty}
+	}, func(err error) {
+		switch {
+		case err != nil:
+			return
+		case empty:
+			checkRead(seen)
+		default:
+			s.checkSchema(l, schema)
+			s.checkWrite(l, seen)
+		}
+		succeeded()
+	})
+}
+
+func (s *simulation) clientRead(n *node) {
+	l := n.leading
+	if l == nil {
+		return
+	}
+	check := s.beginRead(l)
+	var seen entries
+	l.read(func() uint64 {
+		seen = n.log
+		return seen.end().Seq
+	}, func(err error) {
+		if err == nil {
+			check(seen)
+		}
+	})
+}
+
+// beginRead returns the check of a read that begins now.
+func (s *simulation) beginRead(l *leadership) func(seen entries) {
+	before, leaders := s.acknowledged, s.leaders
+	sealed := s.metasrv.sealed == l
+	return func(seen entries) {
+		s.note("node %d serves a read up to %v", l.node.id, seen.end())
+		if sealed {
+			s.failf("node %d serves a read that began after it had reported its seal", l.node.id)
+		}
+		if missing := before &^ seen.writes() &^ s.setBack; missing != 0 {
+			s.failf("a read on node %d lacks the acknowledged writes %b", l.node.id, missing)
+		}
+		for _, other := range leaders {
+			if other.epoch > l.epoch && other.replica != l.replica {
+				s.failf("node %d serves a read in epoch %d, although epoch %d had begun", l.node.id, l.epoch, other.epoch)
+			}
+		}
+		if !l.now().Lease.Valid {
+			s.reached["a read without a lease"]++
+		}
+		s.acknowledged |= seen.writes()
+	}
+}
+
+// checkWrite checks the acknowledgement of the last write in log.
+func (s *simulation) checkWrite(l *leadership, log entries) {
+	s.note("node %d acknowledges %v", l.node.id, log.end())
+	s.acknowledged |= log.writes()
+	for _, other := range s.leaders {
+		if missing := log.writes() &^ other.inherited &^ other.mayLack; other.epoch > l.epoch && missing != 0 {
+			s.failf("node %d acknowledges the writes %b, without which epoch %d has begun", l.node.id, missing, other.epoch)
+		}
+	}
+	if !l.now().Lease.Valid {
+		s.reached["a write without a lease"]++
+		if !s.leaseFree {
+			s.failf("node %d acknowledges a write without the lease that the table requires", l.node.id)
+		}
+	}
+	copies := uint32(1)
+	for _, n := range s.nodes {
+		if n.received&log[len(log)-1].write != 0 && n != l.node {
+			copies++
+		}
+	}
+	if copies < l.config.GetMinInSyncReplicas() {
+		s.failf("node %d acknowledges a write with %d copies", l.node.id, copies)
+	}
+}
+
+// checkSchema checks that the in-sync set of l can read a write with the given schema.
+func (s *simulation) checkSchema(l *leadership, schema uint64) {
+	for _, n := range s.nodes {
+		if ReplicaIn(l.config, n.replica).GetInSync() && n.schema < schema && n.setBacks == 0 {
+			s.failf("node %d is in sync, but lacks schema %d of a write", n.id, schema)
+		}
+	}
+}
+
+// checkInSyncSet checks that each replica that can be elected has all acknowledged writes.
+func (s *simulation) checkInSyncSet() {
+	for _, r := range s.metasrv.config.GetReplicas() {
+		n := s.nodes[r.GetPeer().GetId()-1]
+		if missing := s.acknowledged &^ s.setBack &^ n.log.writes(); r.GetInSync() && missing != 0 {
+			s.failf("node %d is in sync, but lacks the acknowledged writes %b", n.id, missing)
+		}
+	}
+}
+
+// checkDiscard checks that acknowledged writes that n removes are in a rollback folder.
+func (s *simulation) checkDiscard(n *node, removed writes) {
+	if removed != 0 {
+		s.reached["an acknowledged write is saved"]++
+	}
+	if lost := removed &^ s.saved; lost != 0 {
+		s.failf("node %d removes the acknowledged writes %b without saving them", n.id, lost)
+	}
+}

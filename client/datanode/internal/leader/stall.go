@@ -1,0 +1,116 @@
+package leader
+
+import (
+	"slices"
+	"time"
+
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+const (
+	// StallTimeout is how long a follower may lag without progress before it leaves the in-sync
+	// set.
+	StallTimeout = 1500 * time.Millisecond
+	// disconnectTimeout replaces it for a follower whose process has probably ended.
+	disconnectTimeout = 300 * time.Millisecond
+	// ProbeInterval is how often one follower on each quiet node is probed, on at most maxProbes
+	// nodes.
+	ProbeInterval = time.Second
+	maxProbes     = 100
+)
+
+// Tick advances the timers of the followers. It reports whether one of them has stalled while no
+// change is pending. Reconcile must follow.
+func (l *Leader) Tick(elapsed time.Duration, advice *metasrvpb.HealthAdvice) (stalled bool) {
+	for _, f := range l.followers {
+		f.silentFor += elapsed
+		f.stableFor += elapsed
+		if !f.idle() {
+			f.stalledFor += elapsed
+		}
+		if !f.idle() && f.stalledFor > elapsed {
+			l.out.Lagging = append(l.out.Lagging, f)
+		}
+		f.excluded = isExcluded(f.config, advice) && f.isDispensable(advice)
+		stalled = stalled || f.hasStalled()
+	}
+	return stalled && l.pendingChange == nil
+}
+
+func isExcluded(r *metasrvpb.ReplicaConfig, advice *metasrvpb.HealthAdvice) bool {
+	return slices.Contains(advice.GetExcludedNodeIds(), r.GetPeer().GetId()) || slices.Contains(advice.GetExcludedReplicaIds(), r.GetReplicaId())
+}
+
+// isDispensable reports whether all other followers are in sync and not excluded, and are enough
+// for writes. It is false for a learner, which must join to finish its procedure.
+func (f *Follower) isDispensable(advice *metasrvpb.HealthAdvice) bool {
+	remaining := uint32(1)
+	for _, other := range f.l.followers {
+		switch c := other.config; {
+		case other == f || c.GetLearner():
+		case !c.GetInSync() || isExcluded(c, advice):
+			return false
+		default:
+			remaining++
+		}
+	}
+	return !f.config.GetLearner() && remaining >= f.l.config.GetMinInSyncReplicas()
+}
+
+// hasStalled reports whether an in-sync follower has lagged for too long.
+func (f *Follower) hasStalled() bool {
+	if !f.config.GetInSync() {
+		return false
+	}
+	hopeless := f.excluded || f.nodeSilent && f.err != nil || f.isGone()
+	return f.stalledFor > StallTimeout+f.l.gracePeriod || hopeless && !f.idle()
+}
+
+// isGone reports whether f is disconnected, while other followers have the whole log. Without them,
+// the leader itself may be cut off.
+func (f *Follower) isGone() bool {
+	if !f.disconnected || f.stalledFor <= disconnectTimeout || !f.isDispensable(nil) {
+		return false
+	}
+	return slices.ContainsFunc(f.l.followers, func(other *Follower) bool { return other.config.GetInSync() && other.idle() && other.err == nil })
+}
+
+// NodeProber finds restarts of other nodes, and then probes all followers there. Otherwise an idle
+// region would miss that a follower has lost writes, and couldn't trust its new process when
+// metasrv goes down. One round calls Collect for all leaders of a node, and then Probe for all.
+type NodeProber struct {
+	latest map[uint64]contact
+	probed map[uint64]bool
+}
+
+// contact is the latest Ack of a node, for any region.
+type contact struct {
+	at          time.Time
+	incarnation uint64
+}
+
+// NewNodeProber returns the prober for one round.
+func NewNodeProber() NodeProber { return NodeProber{map[uint64]contact{}, map[uint64]bool{}} }
+
+// Collect notes when the nodes of l's followers have last responded.
+func (p NodeProber) Collect(l *Leader) {
+	for _, f := range l.followers {
+		if node := f.Peer().GetId(); f.ackedAt.After(p.latest[node].at) {
+			p.latest[node] = contact{f.ackedAt, f.incarnation}
+		}
+	}
+}
+
+// Probe is an event for l. It probes the idle followers on nodes that are quiet or have restarted.
+func (p NodeProber) Probe(l *Leader, now time.Time) {
+	for _, f := range l.followers {
+		node := f.Peer().GetId()
+		latest := p.latest[node]
+		f.nodeSilent = !latest.at.IsZero() && now.Sub(latest.at) > ProbeInterval+StallTimeout
+		quiet := now.Sub(latest.at) > ProbeInterval/2 && !p.probed[node] && len(p.probed) < maxProbes
+		if f.idle() && (quiet || f.incarnation != latest.incarnation) {
+			p.probed[node] = true
+			f.probe()
+		}
+	}
+}

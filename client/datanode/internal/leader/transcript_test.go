@@ -1,0 +1,266 @@
+package leader
+
+import (
+	"cmp"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	gocmp "github.com/google/go-cmp/cmp"
+
+	"github.com/metasrv/metasrv"
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+var update = flag.Bool("update", false, "write the output into the transcripts")
+
+// TestTranscripts runs the events in testdata, and compares the indented lines with the output.
+// DESIGN.md lists the events.
+func TestTranscripts(t *testing.T) {
+	files, err := filepath.Glob("testdata/*.txt")
+	if err != nil || len(files) == 0 {
+		t.Fatalf("no transcripts: %v", err)
+	}
+	for _, file := range files {
+		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
+			want, err := os.ReadFile(file)
+			if err != nil {
+				t.Fatal(err)
+			}
+			got := runTranscript(t, string(want))
+			if *update {
+				if err := os.WriteFile(file, []byte(got), 0o600); err != nil {
+					t.Fatal(err)
+				}
+			} else if diff := gocmp.Diff(string(want), got); diff != "" {
+				t.Errorf("%s differs (-want +got). -update writes it anew.\n%s", file, diff)
+			}
+		})
+	}
+}
+
+// transcript is the host of one Leader, which is replica 1. Replica n is on node n.
+type transcript struct {
+	*driver
+	t     *testing.T
+	text  strings.Builder
+	tasks []func()
+
+	clock    Now
+	log      Position
+	asked    []*metasrvpb.InSyncChange
+	sending  map[uint64]*Follower
+	requests int
+	// shown is the last commit index in the output.
+	shown uint64
+}
+
+func runTranscript(t *testing.T, text string) string {
+	s := &transcript{t: t}
+	for line := range strings.Lines(text) {
+		if strings.HasPrefix(line, " ") {
+			continue
+		}
+		s.text.WriteString(line)
+		words := strings.Fields(line)
+		if len(words) == 0 || words[0] == "#" {
+			continue
+		}
+		e := &event{t: t, words: words[1:]}
+		s.execute(words[0], e)
+		if len(e.words) > 0 {
+			t.Fatalf("%q has the unknown words %q", line, e.words)
+		}
+		s.settle()
+	}
+	return s.text.String()
+}
+
+func (s *transcript) execute(name string, e *event) {
+	switch name {
+	case "lead":
+		s.lead(e)
+	case "config":
+		s.Configure(e.config(s.epoch), s.clock)
+	case "lease":
+		s.clock.Lease = Lease{Granted: true, Valid: e.has("valid"), Optional: e.has("optional"), Required: e.has("required")}
+		e.has("expired")
+	case "schema":
+		s.SetSchema(e.number("version", 0))
+	case "write":
+		empty, took := e.has("empty"), e.duration("took")
+		s.write(func() Write { return s.store(empty, took) }, s.report("write"))
+	case "read":
+		s.read(func() uint64 { return s.log.Seq }, s.report("read"))
+	case "announce":
+		s.await(AnnounceCommit(s.log.Seq), s.report("announcement"))
+	case "reach":
+		s.await(ReachFollowers(s.log.Seq), s.report("reach"))
+	case "ack":
+		end := e.position("log", s.log)
+		s.respond(e, Response{LogEnd: s.log.Seq, Ack: &datanodepb.Ack{
+			LogEpoch: end.Epoch, LogSequence: end.Seq, Incarnation: e.number("process", 1), SchemaVersion: e.number("schema", s.schemaVersion),
+		}})
+	case "fail":
+		s.respond(e, Response{Err: errors.New("it has failed"), Disconnected: e.has("disconnected"), Epoch: e.number("epoch", 0)})
+	case "tick":
+		s.tick(e)
+	case "result":
+		change := s.asked[e.number("of", uint64(len(s.asked)))-1]
+		result := &metasrvpb.InSyncResult{
+			ReplicaId: 1, Change: change, Refused: e.value("refused"),
+			LeaderEpoch: e.number("epoch", s.epoch), ConfVersion: e.number("version", 0), InSyncReplicaIds: e.list("in-sync"),
+		}
+		if config := s.ReceiveResult(result, s.clock); config != nil {
+			s.printf("store version %d with the in-sync set %v", config.GetConfVersion(), inSyncSet(config))
+		}
+	default:
+		s.t.Fatalf("unknown event %q", name)
+	}
+}
+
+func (s *transcript) lead(e *event) {
+	config := e.config(2)
+	origin := Origin{Verified: !e.has("restarted"), StartConfig: config}
+	if stored := e.list("stored-replicas"); stored != nil {
+		origin.StartConfig = &metasrvpb.RegionConfig{LeaderEpoch: config.GetLeaderEpoch(), ConfVersion: config.GetConfVersion() - 1}
+		for _, id := range stored {
+			origin.StartConfig.Replicas = append(origin.StartConfig.Replicas, &metasrvpb.ReplicaConfig{ReplicaId: id})
+		}
+	}
+	s.clock = Now{Time: time.Unix(0, 0)}
+	s.log = e.position("log", Position{1, 5})
+	s.sending, s.asked, s.requests, s.shown = map[uint64]*Follower{}, nil, 0, 0
+	s.driver = newDriver(s, Start{Region: metasrv.NewRegionID(1024, 0), Replica: 1, Epoch: 2, Config: config, LogEnd: s.log, Origin: origin})
+	s.Configure(config, s.clock)
+}
+
+func (s *transcript) store(empty bool, took time.Duration) Write {
+	if !empty {
+		s.log = Position{s.epoch, s.log.Seq + 1}
+		s.printf("store %s", format(s.log))
+	}
+	return Write{LogEnd: s.log.Seq, Empty: empty, Took: took}
+}
+
+// report returns a function that prints the result of the next request.
+func (s *transcript) report(kind string) func(error) {
+	s.requests++
+	name := fmt.Sprintf("%s %d", kind, s.requests)
+	return func(err error) {
+		var known *metasrv.Error
+		switch {
+		case err == nil:
+			s.printf("%s succeeds", name)
+		case errors.As(err, &known):
+			s.printf("%s fails with %s: %v", name, known.Reason, err)
+		default:
+			s.printf("%s fails: %v", name, err)
+		}
+	}
+}
+
+func (s *transcript) respond(e *event, r Response) {
+	ids := e.list("from")
+	for _, id := range ids {
+		f := s.sending[id]
+		if f == nil {
+			s.t.Fatalf("%sno request to replica %d is under way", s.text.String(), id)
+		}
+		delete(s.sending, id)
+		s.receive(f, r)
+		if f.err != nil && r.Err == nil {
+			s.printf("the ack doesn't count: %v", f.err)
+		}
+	}
+}
+
+func (s *transcript) tick(e *event) {
+	advice := &metasrvpb.HealthAdvice{ExcludedNodeIds: e.list("exclude")}
+	diskFails, probeNodes := e.has("disk-fails"), e.has("probe-nodes")
+	for left := cmp.Or(e.duration("for"), tickInterval); left > 0; left -= tickInterval {
+		s.clock.Time = s.clock.Time.Add(tickInterval)
+		s.fireTimers()
+		joins := 16
+		stalled := s.Tick(tickInterval, advice)
+		s.Reconcile(s.clock, stalled && !diskFails, &joins)
+		s.settle()
+	}
+	if probeNodes {
+		prober := NewNodeProber()
+		prober.Collect(s.Leader)
+		prober.Probe(s.Leader, s.clock.Time)
+	}
+}
+
+// settle runs the tasks in the order in which they have come.
+func (s *transcript) settle() {
+	for s.flush(); len(s.tasks) > 0; s.flush() {
+		task := s.tasks[0]
+		s.tasks = s.tasks[1:]
+		task()
+	}
+}
+
+func (s *transcript) now() Now { return s.clock }
+
+func (s *transcript) later(task func()) { s.tasks = append(s.tasks, task) }
+
+func (s *transcript) send(f *Follower) {
+	s.sending[f.ID()] = f
+	p := f.Progress()
+	parts := []string{fmt.Sprintf("send to %d: up to %d", f.ID(), p.Route.GetLogSequence())}
+	if p.NeedsSchema {
+		parts = append(parts, fmt.Sprintf("schema %d", p.Route.GetSchemaVersion()))
+	}
+	if p.Backlog != 0 {
+		parts = append(parts, fmt.Sprintf("first copy up to %d", p.Backlog))
+	}
+	if p.Required && !p.InSync {
+		parts = append(parts, "joining")
+	}
+	for _, fork := range p.Route.GetForks() {
+		parts = append(parts, "save what follows "+format(Position{fork.GetLogEpoch(), fork.GetLogSequence()}))
+	}
+	s.printf("%s", strings.Join(parts, ", "))
+}
+
+func (s *transcript) handle(out Output) {
+	if out.Verified && !s.origin.Verified {
+		s.printf("the log is verified")
+	}
+	if s.Committed() != s.shown {
+		s.shown = s.Committed()
+		s.printf("commit %d", s.shown)
+	}
+	for _, f := range out.Removed {
+		s.printf("stop sending to %d", f.ID())
+	}
+	if c := out.Change; c != nil {
+		s.asked = append(s.asked, c)
+		var fork string
+		if f := c.GetFork(); f != nil {
+			fork = fmt.Sprintf(" and epoch %d, with a fork at %s", f.GetLeaderEpoch(), format(Position{f.GetLogEpoch(), f.GetLogSequence()}))
+		}
+		s.printf("change %d: ask at version %d for the in-sync set %v%s", len(s.asked), c.GetConfVersion(), c.GetInSyncReplicaIds(), fork)
+	}
+	if out.NewerEpoch != 0 {
+		s.printf("stop leading, because of epoch %d", out.NewerEpoch)
+	}
+	if out.Resign != nil {
+		s.printf("resign")
+	}
+	s.ended = s.ended || out.NewerEpoch != 0 || out.Resign != nil
+}
+
+func (s *transcript) printf(format string, args ...any) {
+	fmt.Fprintf(&s.text, "    "+format+"\n", args...)
+}
+
+func format(p Position) string { return fmt.Sprintf("%d.%d", p.Epoch, p.Seq) }
