@@ -98,3 +98,21 @@ func (c *Change) followColumns(wanted *metasrvpb.TableSchema) error {
 	}
 	return nil
 }
+
+// ChangesOnlyLimits reports whether cmd does nothing but set or remove limits.
+func ChangesOnlyLimits(cmd *storagepb.ChangeTable) bool {
+	return cmd.Replacement == nil && !slices.ContainsFunc(cmd.Changes, func(c *metasrvpb.TableChange) bool {
+		return !schema.IsLimit(c.GetSetOption().GetKey()) && !schema.IsLimit(c.GetUnsetOption().GetKey())
+	})
+}
+
+// AlterOptions stores only the options of cmd's outcome. Like AlterTable, it tells no datanode.
+func AlterOptions(tx state.Tx, cmd *storagepb.ChangeTable) (*storagepb.TableResult, error) {
+	change, err := PlanChange(tx, cmd)
+	if err != nil {
+		return nil, err
+	}
+	next := proto.CloneOf(change.Table.Schema)
+	next.Options = change.Schema.Options
+	return AlterTable(tx, &storagepb.AlterTable{TableId: change.Table.Id, ExpectedSchemaVersion: change.Table.SchemaVersion, Schema: next})
+}

@@ -136,3 +136,11 @@ func (t Throughput) ForEach(regions int) Throughput { return t.PerRegion(regions
 func ValidateAltered(field string, schema *metasrvpb.TableSchema) error {
 	return ValidateAlteredSchema(field, schema)
 }
+
+// CheckLimits is like CheckOptions, but returns ErrClusterVersion in place of ErrNotReady.
+//
+// Deprecated: Use CheckOptions.
+func CheckLimits(v state.View, options map[string]string, value []byte) error {
+	_, err := checkOptions(v, options, decodeOptions(value))
+	return err
+}

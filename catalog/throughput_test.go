@@ -74,8 +74,8 @@ func TestUncheckedLimitsCanStay(t *testing.T) {
 	if got := catalog.LimitsIn(stored); got != (catalog.Throughput{WCUs: 5}) {
 		t.Errorf("the limits are %+v", got)
 	}
-	checkField(t, catalog.CheckLimits(view, options, stored), "")
-	checkField(t, catalog.CheckLimits(view, nil, stored), "")
+	checkField(t, catalog.CheckOptions(view, options, stored), "")
+	checkField(t, catalog.CheckOptions(view, nil, stored), "")
 	options["max_rcu_per_second"] = "6k"
-	checkField(t, catalog.CheckLimits(view, options, stored), "schema.options[max_rcu_per_second]")
+	checkField(t, catalog.CheckOptions(view, options, stored), "schema.options[max_rcu_per_second]")
 }

@@ -26,7 +26,7 @@ func (l *Loop) ReserveThroughput(ctx context.Context, id metasrv.TableID, schema
 	if err != nil {
 		return nil, err
 	}
-	if err := checkLimits(view, schema.GetOptions(), stored); err != nil {
+	if err := catalog.CheckOptions(view, schema.GetOptions(), stored); err != nil {
 		return nil, err
 	}
 	nothing := func(uint64) {}

@@ -67,7 +67,7 @@ func (l *Loop) plan(
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := checkLimits(view, req.GetSchema().GetOptions(), nil); err != nil {
+	if err := catalog.CheckOptions(view, req.GetSchema().GetOptions(), nil); err != nil {
 		return nil, nil, err
 	}
 	perReplica := reserved.PerRegion(len(regions))
