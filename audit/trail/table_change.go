@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/catalog/schema"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -13,19 +14,18 @@ import (
 func describeTableChanges(changes []*metasrvpb.TableChange) string {
 	var deleting, others []string
 	for _, c := range changes {
-		_, setsMinInSync := c.GetChange().(*metasrvpb.TableChange_MinInSyncReplicas)
 		switch {
 		case c.GetDropColumn() != nil:
 			deleting = append(deleting, "drop column "+c.GetDropColumn().GetName())
 		case c.GetSetOption().GetKey() == schema.OptionTTL:
 			deleting = append(deleting, "set ttl="+c.GetSetOption().GetValue())
-		case schema.IsLimit(c.GetSetOption().GetKey()):
+		case catalog.FindOption(c.GetSetOption().GetKey()).Visible:
 			others = append(others, "set "+c.GetSetOption().GetKey()+"="+c.GetSetOption().GetValue())
 		case c.GetSetOption() != nil: // the value may be a secret
 			others = append(others, "set "+c.GetSetOption().GetKey())
 		case c.GetUnsetOption() != nil:
 			others = append(others, "unset "+c.GetUnsetOption().GetKey())
-		case setsMinInSync:
+		case schema.IsMinInSync(c):
 			others = append(others, fmt.Sprint("min_in_sync_replicas ", c.GetMinInSyncReplicas()))
 		case c.GetRenameTable() != nil:
 			others = append(others, "rename to "+c.GetRenameTable().GetNewName())
@@ -38,12 +38,12 @@ func describeTableChanges(changes []*metasrvpb.TableChange) string {
 	return listAfterColon(append(deleting, others...))
 }
 
-// describeSchema lists the ttl, the limits and the columns of a replaced schema after a colon.
+// describeSchema lists the visible options and the columns of a replaced schema after a colon.
 func describeSchema(s *metasrvpb.TableSchema) string {
 	var parts []string
-	for _, key := range []string{schema.OptionTTL, schema.OptionMaxRCUs, schema.OptionMaxWCUs} {
-		if value, set := s.GetOptions()[key]; set {
-			parts = append(parts, key+"="+value)
+	for o := range catalog.KnownOptions() {
+		if value, set := s.GetOptions()[o.Name]; set && o.Visible {
+			parts = append(parts, o.Name+"="+value)
 		}
 	}
 	for _, c := range s.GetColumns() {

@@ -114,7 +114,7 @@ func optionChanges(old, next map[string]string) (changes []string) {
 		switch value, isSet := next[key]; {
 		case !isSet:
 			changes = append(changes, "unset "+key)
-		case key == schema.OptionTTL, schema.IsLimit(key), key == catalog.OptionRCUs, key == catalog.OptionWCUs:
+		case catalog.FindOption(key).Visible:
 			changes = append(changes, "set "+key+"="+value)
 		default:
 			changes = append(changes, "set "+key)
