@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/catalog/schema"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/parse"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/usage"
@@ -90,16 +91,11 @@ func parseTableOption(key, value string) (*metasrvpb.TableChange, error) {
 	if isMinInSyncKey(key) {
 		return parseMinInSyncChange(value)
 	}
-	if m := limitSpellings.FindStringSubmatch(strings.ToLower(strings.TrimSpace(key))); m != nil && !schema.IsLimit(key) {
-		return nil, usage.Errorf("option %q would have no effect. Write --set %s", key, shell.Quote("max_"+m[1]+"_per_second="+value))
-	}
-	switch known := strings.ToLower(strings.TrimSpace(key)); known {
-	case "replicas":
+	switch meant := limitSpellings.ReplaceAllString(strings.ToLower(strings.TrimSpace(key)), "max_${1}_per_second"); {
+	case meant == "replicas":
 		return nil, usage.Errorf("replicas is not an option. Use: metactl table set-replicas NAME %s", shell.Arg(value))
-	case schema.OptionTTL, "rcu_per_second", "wcu_per_second":
-		if key != known {
-			return nil, usage.Errorf("option %q would have no effect. Write --set %s", key, shell.Quote(known+"="+value))
-		}
+	case meant != key && catalog.FindOption(meant).Name != "":
+		return nil, usage.Errorf("option %q would have no effect. Write --set %s", key, shell.Quote(meant+"="+value))
 	}
 	return schema.SetOption(key, value), nil
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/describe"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -53,17 +54,20 @@ func unsetWarnings(unknown []string, t *metasrvpb.Table) (warnings []string) {
 	return warnings
 }
 
-var (
-	capacityUnitWord = regexp.MustCompile(`(?i)(\b|_|max)[rw]cus?(\b|_|per)`)
-	throughputOption = regexp.MustCompile(`^(max_)?[rw]cu_per_second$`)
-)
+var capacityUnitWord = regexp.MustCompile(`(?i)(\b|_|max)[rw]cus?(\b|_|per)`)
 
 // setWarnings returns a warning for each new option that names a capacity unit, but has no effect.
 func setWarnings(changes []*metasrvpb.TableChange) (warnings []string) {
+	var known []string
+	for o := range catalog.KnownOptions() {
+		if capacityUnitWord.MatchString(o.Name) {
+			known = append(known, o.Name)
+		}
+	}
 	for _, change := range changes {
-		if key := change.GetSetOption().GetKey(); capacityUnitWord.MatchString(key) && !throughputOption.MatchString(key) {
+		if key := change.GetSetOption().GetKey(); capacityUnitWord.MatchString(key) && !slices.Contains(known, key) {
 			warnings = append(warnings, fmt.Sprintf("option %q neither limits nor reserves throughput. "+
-				"Use max_rcu_per_second, max_wcu_per_second, rcu_per_second or wcu_per_second", key))
+				"Use %s or %s", key, strings.Join(known[:len(known)-1], ", "), known[len(known)-1]))
 		}
 	}
 	return warnings
