@@ -5,6 +5,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -21,12 +22,14 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// exampleProblems has problems of each kind, by the function that makes them.
+// exampleProblems has problems of each kind, by the function that makes them. docs/problems.md
+// shows the first example of each kind.
 func exampleProblems() map[string][]health.Problem {
 	former, current := metasrv.TableName{Catalog: "c", Schema: "s", Table: "t"}, metasrv.TableName{Catalog: "c", Schema: "s", Table: "u"}
 	const silent = "10.0.0.3:3002 does not respond: connection refused"
 	founders := health.JoinWait{Reason: "all initial members of the new cluster: m3 at 10.0.0.3:3003 does not respond", MemberSilent: true}
 	add := health.JoinWait{Reason: "a cluster to add it as member m4", Command: "metactl member add m4 --raft-addr 10.0.0.4:3003"}
+	end := time.Date(2030, time.March, 1, 12, 0, 0, 0, time.UTC)
 	all := map[string][]health.Problem{
 		"DatanodesOfOtherCluster": {
 			health.DatanodesOfOtherCluster(1, []health.ForeignNode{{Cluster: 2, ID: 1, Addr: "d1:4001"}, {Cluster: 3, ID: 1}}, true),
@@ -45,13 +48,7 @@ func exampleProblems() map[string][]health.Problem {
 			health.ReplicasDiffer([]health.Difference{{Region: 1024 << 32, Nodes: []metasrv.NodeID{1}, HasMajority: true}}, true),
 			health.ReplicasDiffer([]health.Difference{{Region: 1024 << 32, Nodes: []metasrv.NodeID{1, 2}}}, false),
 		},
-		"CannotServe": {
-			health.CannotServe(nodehealth.Finding{Party: nodehealth.Party{Node: 1}, Cause: nodehealth.Unreachable, Suspect: true}, nil, false),
-			health.CannotServe(nodehealth.Finding{Party: nodehealth.Party{Node: 1}, Cause: nodehealth.StorageHangs}, nil, false),
-			health.CannotServe(nodehealth.Finding{
-				Party: nodehealth.Party{Node: 1, Region: 1 << 42, Replica: 2}, Cause: nodehealth.StorageFails, Suspect: true,
-			}, nil, false),
-		},
+		"CannotServe":           servingFaults(),
 		"LinksFail":             {health.LinksFail([]nodehealth.Link{{From: nodehealth.Caller{Node: 1}, To: 2}})},
 		"RequestsFail":          {health.RequestsFail(2, nodehealth.FailingRegion{Frontend: "f1", Region: 1 << 42, Node: 1, Error: "no response"})},
 		"RequestCrashesNodes":   {health.RequestCrashesNodes([]nodehealth.CrashingRequest{{Frontend: "f1", Region: 1 << 42, Nodes: []metasrv.NodeID{1, 2}}})},
@@ -74,11 +71,11 @@ func exampleProblems() map[string][]health.Problem {
 		},
 		"Rehearsal":             {health.Rehearsal()},
 		"RebuildStillSet":       {health.RebuildStillSet("m1")},
-		"BackupOverdue":         {health.BackupOverdue("/backups", time.Time{}), health.BackupOverdue("s3://backups/a", time.Unix(1, 0).UTC())},
+		"BackupOverdue":         {health.BackupOverdue("s3://backups/a", end), health.BackupOverdue("/backups", time.Time{})},
 		"SwitchRetried":         {health.SwitchRetried(5, "split region 1024/0", "node 2 is slow")},
 		"ProcedureStalled":      {health.ProcedureStalled(5, time.Hour)},
-		"CertificateExpires":    {health.CertificateExpires("m1", []string{"client", "peer"}, time.Time{})},
-		"CAExpires":             {health.CAExpires([]string{"peer"}, time.Time{})},
+		"CertificateExpires":    {health.CertificateExpires("m1", []string{"client", "peer"}, end)},
+		"CAExpires":             {health.CAExpires([]string{"peer"}, end)},
 		"Quarantined":           {health.Quarantined(77)},
 		"TablesOrphaned":        {health.TablesOrphaned(77, 2)},
 		"TablesRenamed":         {health.TablesRenamed([]string{"greptime.public.t_1024"})},
@@ -104,7 +101,7 @@ func exampleProblems() map[string][]health.Problem {
 		"ForwardingFails":        {health.ForwardingFails("m1", "m2", "10.0.0.2:3002", "connection refused")},
 		"DiskSlow":               {health.DiskSlow("m1", time.Second)},
 		"MembersOnLoopback":      {health.MembersOnLoopback([]string{"m1", "m2"}, "127.0.0.1:3002")},
-		"MembersMissing":         {health.MembersMissing(2, []string{"m2", "m3"}, true, false), health.MembersMissing(1, []string{"m2"}, true, true)},
+		"MembersMissing":         {health.MembersMissing(2, []string{"m2", "m3"}, true, false), health.MembersMissing(1, []string{"m2"}, false, true)},
 		"PurgesBlocked":          {health.PurgesBlocked(2, errors.New("table 1024: access denied"))},
 		"StoreNotListed":         {health.StoreNotListed("any datanode that reaches shared store 7")},
 		"PromotionPending":       {health.PromotionPending("m4")},
@@ -133,7 +130,7 @@ func exampleProblems() map[string][]health.Problem {
 		"LeaderBehind": {health.LeaderBehind(time.Second, time.Second, 3*time.Second, true),
 			health.LeaderBehind(time.Second, time.Second, 3*time.Second, false)},
 		"SchedulerPaused":              {health.SchedulerPaused(time.Time{}, ""), health.SchedulerPaused(time.Unix(1, 0), "load test")},
-		"PolicyDowngraded":             {health.PolicyDowngraded("capacity", "the platform responded 410 Gone", 1)},
+		"PolicyDowngraded":             {health.PolicyDowngraded("capacity", "the platform responded 410 Gone", end.UnixMilli())},
 		"LeaseTooShortForLeaderChange": {health.LeaseTooShortForLeaderChange(2*time.Second, 3*time.Second, 10*time.Second, 2*time.Second)},
 		"NodesFlapping":                {health.NodesFlapping(3, 0), health.NodesFlapping(3, 2).WithoutTarget(0), health.NodesFlapping(3, 2).WithoutTarget(4)},
 		"RetainedTablesRestored":       {health.RetainedTablesRestored(2, 1024)},
@@ -160,25 +157,26 @@ func exampleProblems() map[string][]health.Problem {
 	all["ReplicasBlocked"] = []health.Problem{health.ReplicasBlocked([]nodehealth.Blocked{blocked})}
 	all["RegionsBlocked"] = []health.Problem{health.RegionsBlocked([]nodehealth.BlockedRegion{{Blocked: blocked, SharedStore: 7}})}
 	all["NodeLacksAbilities"] = []health.Problem{health.NodeLacksAbilities(3, metasrvpb.AbilitiesOf(metasrvpb.Ability_ABILITY_TTL), 2, 1)}
-	all["NodeLacksDataVersion"] = []health.Problem{health.NodeLacksDataVersion(3, nil, 2, "v2/0a1b", 1)}
+	all["NodeLacksDataVersion"] = []health.Problem{health.NodeLacksDataVersion(3, &metasrvpb.DataVersionRange{Lowest: 1, Highest: 1}, 2, "v2/0a1b", 1)}
 	all["TableBackupsStopped"] = []health.Problem{
-		health.TableBackupsStopped(2, health.TableBackups{Table: current, Location: "s3://backups/a", Interval: time.Hour, Error: "the bucket is full"}),
+		health.TableBackupsStopped(2, health.TableBackups{Table: current, Last: end, Location: "s3://backups/a", Interval: time.Hour, Error: "the bucket is full"}),
 	}
 	all["StoreLacksDataVersion"] = []health.Problem{health.StoreLacksDataVersion(7, 3, 2)}
 	all["NodeTLSFailures"] = []health.Problem{health.NodeTLSFailures("m1", "from 10.0.0.7")}
 	all["RestoredTokensUnconfirmed"] = []health.Problem{health.RestoredTokensUnconfirmed([]string{"ann (admin)"})}
 	all["SettingsDiffer"] = []health.Problem{health.SettingsDiffer(health.MemberSettings{"m1": {Auth: true}, "m2": {}})}
 	all["PeerIdentityUnchecked"] = []health.Problem{health.PeerIdentityUnchecked([]string{"m1"})}
-	for fault, cause := range []string{"is valid for", "needs TLS", "expired", "unknown authority", "may not be allowed"} {
+	for fault, cause := range []string{"the certificate is valid for m2.example, not 10.0.0.2", "needs TLS", "expired", "unknown authority", "may not be allowed"} {
 		all["PeerTLSFails"] = append(all["PeerTLSFails"], health.PeerTLSFails("m1", "m2", health.TLSFault(fault), errors.New(cause)))
 	}
 	for _, kind := range health.CredentialKinds() {
 		all["CredentialExpires"] = append(all["CredentialExpires"],
-			health.CredentialExpires(health.CredentialExpiry{Kind: kind, Name: "dn7", Role: "datanode", Node: 7}, time.Time{}))
+			health.CredentialExpires(health.CredentialExpiry{Kind: kind, Name: "dn7", At: end, TTL: 720 * time.Hour, Role: "datanode", Node: 7}, time.Time{}))
 	}
 	for cause := range health.OverloadSplitRefused + 1 {
 		for _, o := range []health.Overload{{}, {Split: true}, {Transfer: true, Decision: 3}} {
 			o.Node, o.To, o.Region, o.Cause, o.Policy, o.Table = 7, 8, 1024<<32, cause, "split", "c.s.t"
+			o.Utilisation = 0.95
 			all["NodeOverloaded"] = append(all["NodeOverloaded"], health.NodeOverloaded(o, 2))
 		}
 	}
@@ -187,7 +185,7 @@ func exampleProblems() map[string][]health.Problem {
 			all["CallerRefused"] = append(all["CallerRefused"], health.CallerRefused(id, "10.0.0.2:3002", "10.0.0.2:3002 refuses", refusal))
 		}
 	}
-	for step := range metasrvpb.RegionStep_name {
+	for _, step := range slices.Sorted(maps.Keys(metasrvpb.RegionStep_name)) {
 		if step == 0 {
 			continue
 		}
@@ -198,13 +196,70 @@ func exampleProblems() map[string][]health.Problem {
 		all["RegionsUnderReplicated"] = append(all["RegionsUnderReplicated"], health.RegionsUnderReplicated(2, r, false),
 			health.RegionsUnderReplicated(2, r, true))
 	}
+	maps.Copy(all, examplesOfChecks())
 	return all
+}
+
+// examplesOfChecks has the problems of the functions that decide themselves which problems exist.
+func examplesOfChecks() map[string][]health.Problem {
+	const gib = 1 << 30
+	silent := time.Unix(1, 0)
+	up := health.Datanode{ID: 1, Addr: "10.0.0.4:4001", Zone: "a", HasData: true}
+	down := func(id metasrv.NodeID, zone string, hasData bool) health.Datanode {
+		return health.Datanode{ID: id, Addr: "10.0.0.5:4001", Zone: zone, SilentSince: silent, HasData: hasData}
+	}
+	voters := []health.Member{{ID: "m1", Voter: true}, {ID: "m2", Voter: true}, {ID: "m3", Voter: true}}
+	refusing := health.Cluster{Leader: &metasrvpb.StatusResponse{
+		Member: &metasrvpb.Member{Id: "m1"}, LeaderReady: true, Split: "m1, m2 and m3 have different states at index 7",
+		DiskFull: "the disk of member m1 is full", FullDiskMemberIds: []string{"m1"},
+	}}
+	return map[string][]health.Problem{
+		"DatanodeCauses": slices.Concat(
+			health.DatanodeCauses([]health.Datanode{up, down(2, "a", true), down(3, "a", false)}),
+			health.DatanodeCauses([]health.Datanode{up, down(2, "b", true), down(3, "b", true), down(4, "c", false), down(5, "c", false)}),
+			health.DatanodeCauses([]health.Datanode{down(2, "a", true), down(3, "a", true)}),
+		),
+		"MemberCauses": health.MemberCauses("m1", voters, map[string]time.Time{"m2": silent, "m3": silent}),
+		"MemberProblems": slices.Concat(
+			health.Memory{Member: "m1", State: 3 * gib, Limit: 8 * gib, CanSetQuota: true}.MemberProblems(),
+			health.Memory{Member: "m1", State: 4 * gib, Limit: 8 * gib, CanSetQuota: true}.MemberProblems(),
+			health.Memory{Member: "m1", State: 4 * gib, Limit: 8 * gib}.MemberProblems(),
+			health.Memory{Member: "m1", State: gib, Quota: 6 * gib, Limit: 8 * gib, Live: 7 * gib, CanSetQuota: true}.MemberProblems(),
+		),
+		"QuotaProblems": slices.Concat(
+			health.Memory{State: 9 * gib, Quota: 10 * gib}.QuotaProblems(),
+			health.Memory{State: 10 * gib, Quota: 10 * gib}.QuotaProblems(),
+		),
+		"Problems":        refusing.Problems(),
+		"ReportedNotices": health.ReportedNotices(nil, []string{"the certificate of member m2 for its peer port ends at 2030-03-01 12:00:00 UTC"}),
+	}
+}
+
+// servingFaults returns a problem for each cause, and for each kind of advice.
+func servingFaults() (problems []health.Problem) {
+	evidence := map[nodehealth.Cause]string{
+		nodehealth.StorageFails:     "input/output error",
+		nodehealth.StorageHangs:     "a test write has waited for 5s",
+		nodehealth.StoreUnreachable: "access denied",
+		nodehealth.CrashLoop:        "it has restarted 3 times in a minute",
+		nodehealth.Unreachable:      "node 2 and node 3 get no response at 10.0.0.4:4001",
+		nodehealth.CutOff:           "it gets no response from node 2 and node 3",
+		nodehealth.StorageSlow:      "a test write takes 1s",
+	}
+	node := nodehealth.Party{Node: 1}
+	for _, cause := range slices.Sorted(maps.Keys(evidence)) {
+		problems = append(problems, health.CannotServe(nodehealth.Finding{Party: node, Cause: cause, Evidence: evidence[cause], Suspect: true}, nil, false))
+	}
+	replica := nodehealth.Party{Node: 1, Region: 1 << 42, Replica: 2}
+	return append(problems,
+		health.CannotServe(nodehealth.Finding{Party: node, Cause: nodehealth.StorageHangs}, nil, false),
+		health.CannotServe(nodehealth.Finding{Party: replica, Cause: nodehealth.StorageFails, Suspect: true}, nil, false))
 }
 
 // failedCopies returns a problem for each cause.
 func failedCopies() (problems []health.Problem) {
-	for cause := range metasrvpb.FailedCopy_Cause_name {
-		failed := nodehealth.FailedCopy{Party: nodehealth.Party{Node: 1, Region: 1024 << 32}, Error: "why", FitsInPlace: true}
+	for _, cause := range slices.Sorted(maps.Keys(metasrvpb.FailedCopy_Cause_name)) {
+		failed := nodehealth.FailedCopy{Party: nodehealth.Party{Node: 1, Region: 1024 << 32}, Error: "disk I/O error", FitsInPlace: true}
 		failed.Cause = metasrvpb.FailedCopy_Cause(cause)
 		problems = append(problems, health.CopiesFail([]nodehealth.FailedCopy{failed}))
 	}
