@@ -8,9 +8,6 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// KindMissingAbility is the kind of NodeLacksAbilities.
-const KindMissingAbility = "missing_ability"
-
 // NodeLacksAbilities describes a datanode that was downgraded while it has replicas of tables that
 // require the missing abilities. otherNodeCount is the number of other such datanodes.
 func NodeLacksAbilities(node metasrv.NodeID, missing metasrvpb.AbilitySet, replicas, otherNodeCount int) Problem {
@@ -19,7 +16,7 @@ func NodeLacksAbilities(node metasrv.NodeID, missing metasrvpb.AbilitySet, repli
 	if otherNodeCount > 0 {
 		text += ". Abilities are missing on " + plural.Count(uint64(otherNodeCount), "more node")
 	}
-	return degraded(KindMissingAbility, "%s", text).
+	return rowOf("missing_ability").problem("%s", text).
 		suchAs(nodeSubject(node)).
 		drain("Upgrade the datanode again, or move its replicas away", node)
 }

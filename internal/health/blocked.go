@@ -24,7 +24,7 @@ func ReplicasBlocked(all []nodehealth.Blocked) Problem {
 			"The replica gets a snapshot from its leader by itself", first.Node)
 	}
 	others := alsoAffected(all[1:], func(b nodehealth.Blocked) string { return fmt.Sprintf("region %s on node %d", b.Region, b.Node) })
-	return notice("blocked_replicas", "a replica of region %s is blocked and can't lead, because %s%s", first.Region, first.Reason(), others).
+	return rowOf("blocked_replicas").problem("a replica of region %s is blocked and can't lead, because %s%s", first.Region, first.Reason(), others).
 		suchAs(nodeSubject(first.Node), regionSubject(first.Region)).
 		advise(advice).
 		inspect("To see the build of each node", "metactl node list").
@@ -40,7 +40,7 @@ func RegionsBlocked(all []nodehealth.BlockedRegion) Problem {
 		advice = "No rows are lost. " + advice
 	}
 	others := alsoAffected(all[1:], func(b nodehealth.BlockedRegion) string { return "region " + b.Region.String() })
-	return degraded("blocked_regions", "region %s is blocked and serves no request, because %s%s", first.Region, first.Reason(), others).
+	return rowOf("blocked_regions").problem("region %s is blocked and serves no request, because %s%s", first.Region, first.Reason(), others).
 		suchAs(nodeSubject(first.Node), regionSubject(first.Region)).
 		AsOutage().
 		advise(advice).

@@ -72,7 +72,7 @@ func lostZones(all []Datanode) map[string][]Datanode {
 }
 
 func allNodesDown(nodes []Datanode) Problem {
-	return degraded("nodes_down", "all datanodes are down: %s send no heartbeats", nameNodes(nodes)).
+	return rowOf("nodes_down").problem("all datanodes are down: %s send no heartbeats", nameNodes(nodes)).
 		advise("Check their machines and logs, and start them again. If they run, check the network between them and metasrv").
 		ofNodes(nodes)
 }
@@ -83,7 +83,7 @@ func zoneDown(zone string, nodes []Datanode) Problem {
 		p.description += fmt.Sprintf(". It is the only datanode of zone %q", zone)
 		return p
 	}
-	return degraded("zone_down", "zone %q is down: its %s send no heartbeats", zone, nameNodes(nodes)).
+	return rowOf("zone_down").problem("zone %q is down: its %s send no heartbeats", zone, nameNodes(nodes)).
 		about(subject{subjectZone, zone}).
 		advise("Check the power and the network of that zone, and start its datanodes again").
 		ofNodes(nodes)
@@ -91,20 +91,18 @@ func zoneDown(zone string, nodes []Datanode) Problem {
 
 func nodesDown(nodes []Datanode) Problem {
 	if len(nodes) == 1 {
-		return degraded("nodes_down", "%s is down: it sends no heartbeats", nameNodes(nodes)).
+		return rowOf("nodes_down").problem("%s is down: it sends no heartbeats", nameNodes(nodes)).
 			advise("Check its machine, its network and its log, and start it again").
 			ofNodes(nodes)
 	}
-	return degraded("nodes_down", "%s are down: they send no heartbeats", nameNodes(nodes)).
+	return rowOf("nodes_down").problem("%s are down: they send no heartbeats", nameNodes(nodes)).
 		advise("Check their machines, their network and their logs, and start them again").
 		ofNodes(nodes)
 }
 
 // ofNodes adds the subjects and the start time of a cause. Without data, the cause is a notice.
 func (p Problem) ofNodes(nodes []Datanode) Problem {
-	if !slices.ContainsFunc(nodes, func(n Datanode) bool { return n.HasData }) {
-		p.severity = severityNotice
-	}
+	p = p.severityIf(!slices.ContainsFunc(nodes, func(n Datanode) bool { return n.HasData }), severityNotice)
 	if len(nodes) > maxNames {
 		p = p.inspect("To list them all", "metactl node list")
 	}
@@ -129,7 +127,7 @@ func nameNodes(nodes []Datanode) string {
 
 // FrontendsDown is the cause for a cluster in which all frontends with heartbeats are down.
 func FrontendsDown(ids []string) Problem {
-	return notice("frontends_down", "no frontend sends heartbeats, so queries may fail. Down: %s", nameAll("node", ids, uint64(len(ids)))).
+	return rowOf("frontends_down").problem("no frontend sends heartbeats, so queries may fail. Down: %s", nameAll("node", ids, uint64(len(ids)))).
 		suchAs(subjects(subjectNode, ids)...).
 		run("Check their machines and logs, and start a frontend. Then check again", "metactl status")
 }
@@ -154,7 +152,7 @@ func MemberCauses(self string, members []Member, silentSince map[string]time.Tim
 	if majority := voters/2 + 1; responding < majority {
 		text = fmt.Sprintf("member %s can't reach a majority: it gets no response from %s. An election needs %d of the %d voters", self, names, majority, voters)
 	}
-	p := degraded("silent_members", "%s", text).
+	p := rowOf("silent_members").problem("%s", text).
 		suchAs(subjects(subjectMember, silent)...).
 		Since(time.UnixMilli(lastMs)).
 		run("Start "+names+", unless already running", cmdStartMember).

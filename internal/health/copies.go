@@ -17,7 +17,7 @@ func CopiesFail(all []nodehealth.FailedCopy) Problem {
 	if first.Cause == metasrvpb.FailedCopy_CAUSE_NOT_READ {
 		text = "the leader of " + place(first) + " can't read its rows for the snapshot of a follower"
 	}
-	p := notice("failed_copies", "%s: %s%s", text, first.Error, alsoAffected(all[1:], place)).
+	p := rowOf("failed_copies").problem("%s: %s%s", text, first.Error, alsoAffected(all[1:], place)).
 		suchAs(nodeSubject(first.Node), regionSubject(first.Region))
 	move := fmt.Sprintf("metactl region migrate %s --from %d", first.Region, first.Node)
 	switch first.Cause {
@@ -43,7 +43,7 @@ func CopiesFail(all []nodehealth.FailedCopy) Problem {
 
 // LogIsFull describes a node in whose log writes find no room, and counts the others.
 func LogIsFull(node metasrv.NodeID, why string, others int) Problem {
-	return notice("full_log", "writes find no room in the log of node %d: %s%s", node, why, alsoOtherNodes(others)).
+	return rowOf("full_log").problem("writes find no room in the log of node %d: %s%s", node, why, alsoOtherNodes(others)).
 		suchAs(nodeSubject(node)).
 		advise("The node doesn't save its states as fast as the writes come. Free its disk, or raise MaxLogBytes. If a call of the program hangs, restart the node").
 		run("Then check again", "metactl status")
@@ -51,7 +51,7 @@ func LogIsFull(node metasrv.NodeID, why string, others int) Problem {
 
 // EngineWasReplaced describes a node whose storage engine was damaged, and counts the others.
 func EngineWasReplaced(node metasrv.NodeID, why string, others int) Problem {
-	return notice("replaced_engine", "node %d has replaced a damaged storage engine: %s%s", node, why, alsoOtherNodes(others)).
+	return rowOf("replaced_engine").problem("node %d has replaced a damaged storage engine: %s%s", node, why, alsoOtherNodes(others)).
 		suchAs(nodeSubject(node)).
 		advise("Its replicas move to the new engine by themselves. Check the node's disk").
 		drain("If it is failing, move the replicas away", node)

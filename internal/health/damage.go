@@ -42,16 +42,16 @@ func (p Problem) withList(affected int) Problem {
 
 func (d Damage) place() string { return fmt.Sprintf("region %s on node %d", d.Region, d.Node) }
 
-func damageProblem(kind, consequence string, all []Damage) Problem {
+func damageProblem(kind Kind, consequence string, all []Damage) Problem {
 	first := all[0]
-	return degraded(kind, "the replica of %s is damaged%s: %s%s", first.place(), consequence, first.Cause, alsoAffected(all[1:], Damage.place)).
+	return kind.problem("the replica of %s is damaged%s: %s%s", first.place(), consequence, first.Cause, alsoAffected(all[1:], Damage.place)).
 		suchAs(nodeSubject(first.Node), regionSubject(first.Region))
 }
 
 // ReplicasDamaged describes damaged replicas that others can replace. repairs is false if
 // automatic repairs are off.
 func ReplicasDamaged(all []Damage, repairs bool) Problem {
-	p := damageProblem("damaged_replicas", "", all).advise(fmt.Sprintf("Look at the disk and the log of node %d", all[0].Node))
+	p := damageProblem(rowOf("damaged_replicas"), "", all).advise(fmt.Sprintf("Look at the disk and the log of node %d", all[0].Node))
 	if !repairs {
 		return p.run("Remove the replica", removeCommand(all[0].Region, all[0].Node)).addReplica(all[0].Region).withList(len(all))
 	}
@@ -60,7 +60,7 @@ func ReplicasDamaged(all []Damage, repairs bool) Problem {
 
 // LastCopiesDamaged describes damaged replicas of regions that have no intact in-sync replica.
 func LastCopiesDamaged(all []Damage) Problem {
-	return damageProblem("damaged_last_copy", ", and no intact replica is known to have all rows", all).
+	return damageProblem(rowOf("damaged_last_copy"), ", and no intact replica is known to have all rows", all).
 		run(fmt.Sprintf("metasrv keeps its files. Copy the data folder, fix the cause, and restart node %d. Then wait", all[0].Node), cmdAwaitCatchUp).
 		inspect("If it stays damaged, see what going on without it would lose", "metactl region recover "+all[0].Region.String()).
 		withList(len(all))
@@ -69,7 +69,7 @@ func LastCopiesDamaged(all []Damage) Problem {
 // ReplicasStranded describes last in-sync replicas that can't leave a damaged storage engine.
 func ReplicasStranded(all []Damage) Problem {
 	first := all[0]
-	return degraded("damaged_engine", "the storage engine of node %d is damaged, and the last in-sync replica of region %s can't be copied out of it: %s%s",
+	return rowOf("damaged_engine").problem("the storage engine of node %d is damaged, and the last in-sync replica of region %s can't be copied out of it: %s%s",
 		first.Node, first.Region, first.Cause, alsoAffected(all[1:], Damage.place)).
 		suchAs(nodeSubject(first.Node), regionSubject(first.Region)).
 		run(fmt.Sprintf("It serves the rows that it can read. Copy the data folder, fix the cause, and restart node %d. Then wait", first.Node),
@@ -98,7 +98,7 @@ func ReplicasDiffer(all []Difference, repairs bool) Problem {
 	if !first.HasMajority {
 		text = fmt.Sprintf("the states of region %s on nodes %s differ, and none has a majority", first.Region, strings.Join(nodes, ", "))
 	}
-	p := degraded("replicas_differ", "%s%s", text, alsoAffected(all[1:], func(d Difference) string { return "region " + d.Region.String() })).
+	p := rowOf("replicas_differ").problem("%s%s", text, alsoAffected(all[1:], func(d Difference) string { return "region " + d.Region.String() })).
 		suchAs(regionSubject(first.Region)).
 		suchAs(subjects(subjectNode, nodes)...)
 	for _, node := range first.Nodes { // a move would copy the state of a leader

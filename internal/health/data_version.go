@@ -8,9 +8,6 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// KindUnsupportedDataVersion is the kind of NodeLacksDataVersion.
-const KindUnsupportedDataVersion = "unsupported_data_version"
-
 // NodeLacksDataVersion describes a datanode whose program doesn't support the data version of its
 // cohort. build is a build that supports the version, or "". otherNodeCount is the number of other
 // such datanodes.
@@ -24,7 +21,7 @@ func NodeLacksDataVersion(node metasrv.NodeID, supported *metasrvpb.DataVersionR
 	if build != "" {
 		advice += fmt.Sprintf(", such as %.100q", build)
 	}
-	return notice(KindUnsupportedDataVersion, "%s", text).
+	return rowOf("unsupported_data_version").problem("%s", text).
 		suchAs(nodeSubject(node)).
 		advise(advice).
 		drain("Or take the datanode out", node)
@@ -33,7 +30,7 @@ func NodeLacksDataVersion(node metasrv.NodeID, supported *metasrvpb.DataVersionR
 // StoreLacksDataVersion describes a shared store with regions, whose running datanodes don't
 // support its data version. node is one of them.
 func StoreLacksDataVersion(store metasrv.StoreID, node metasrv.NodeID, version uint32) Problem {
-	return degraded("store_lacks_data_version", "no running datanode of shared store %d supports data version %d, which its regions need", store, version).
+	return rowOf("store_lacks_data_version").problem("no running datanode of shared store %d supports data version %d, which its regions need", store, version).
 		suchAs(nodeSubject(node)).
 		advise(fmt.Sprintf("No rows are lost. A datanode of the store, such as node %d, needs a program that supports data version %d", node, version)).
 		awaitRegions()

@@ -44,7 +44,7 @@ func DatanodesOfOtherCluster(own uint64, nodes []ForeignNode, hasTables bool) Pr
 	for _, id := range clusters {
 		groups = append(groups, fmt.Sprintf("%s of cluster %d (%s)", plural.Count(uint64(len(byCluster[id])), "datanode"), id, joinExamples(byCluster[id])))
 	}
-	p := degraded(KindForeignDatanodes, "this cluster (%d) refuses datanodes of another cluster: %s", own, joinExamples(groups)).
+	p := rowOf(KindForeignDatanodes).problem("this cluster (%d) refuses datanodes of another cluster: %s", own, joinExamples(groups)).
 		advise("Keep their data folders, which may have the only data left")
 	correct := fmt.Sprintf("correct their metasrv endpoints, or stop them. The problem ends %.0f minutes after their last attempt", ForeignNodeTTL.Minutes())
 	if hasTables {

@@ -190,15 +190,15 @@ func (c *Cluster) writeBlockingProblems() (problems []Problem) {
 		}
 	}
 	if split != "" {
-		problems = append(problems, StatesDiverged(split).unavailableIf(c.Leader.GetSplit() != ""))
+		problems = append(problems, StatesDiverged(split).severityIf(c.Leader.GetSplit() != "", severityUnavailable))
 	}
 	listed := fullDisksOf(shortage, members)
 	if shortage != nil {
-		problems = append(problems, DiskFull(shortage.GetDiskFull(), listed).unavailableIf(c.Leader == nil || c.Leader.GetDiskFull() != ""))
+		problems = append(problems, DiskFull(shortage.GetDiskFull(), listed).severityIf(c.Leader == nil || c.Leader.GetDiskFull() != "", severityUnavailable))
 	}
 	for _, m := range members {
 		if ids := fullDisksOf(m.Status, members); slices.Contains(ids, m.ID) && !slices.Contains(listed, m.ID) {
-			problems = append(problems, DiskFull(m.Status.GetDiskFull(), ids).unavailableIf(m.Status == c.Leader))
+			problems = append(problems, DiskFull(m.Status.GetDiskFull(), ids).severityIf(m.Status == c.Leader, severityUnavailable))
 		}
 	}
 	return problems

@@ -11,7 +11,7 @@ import (
 
 // MemberUnresponsive describes a member that the metasrv leader can't reach.
 func MemberUnresponsive(id string, silent time.Duration) Problem {
-	return degraded(KindMemberSilent, "member %s has not responded for %s", id, silent.Round(time.Second)).
+	return rowOf("silent_member").problem("member %s has not responded for %s", id, silent.Round(time.Second)).
 		ofMember(id).
 		run("Start it on its machine", cmdStartMember).
 		run("If it is lost, replace it", "metactl member remove "+shell.Arg(id))
@@ -20,7 +20,7 @@ func MemberUnresponsive(id string, silent time.Duration) Problem {
 // MemberUnreachable describes a member whose status probe failed. failure is the error message. The
 // fix suggests removing the member only if hasLeader is true, because removal needs a leader.
 func MemberUnreachable(id, failure string, hasLeader bool) Problem {
-	p := degraded(KindMemberSilent, "%s", failure).
+	p := rowOf("silent_member").problem("%s", failure).
 		ofMember(id).
 		run("Start member "+id+" on its machine", cmdStartMember).
 		advise("If it runs, look at the firewalls and proxies before that address")
@@ -32,7 +32,7 @@ func MemberUnreachable(id, failure string, hasLeader bool) Problem {
 
 // EndpointUnreachable describes an unresponsive endpoint whose member id is unknown.
 func EndpointUnreachable(endpoint, failure string) Problem {
-	return degraded("silent_endpoint", "%s", failure).
+	return rowOf("silent_endpoint").problem("%s", failure).
 		about(subject{subjectEndpoint, endpoint}).
 		run("Start the member there", cmdStartMember).
 		advise("Or correct --endpoints or METACTL_ENDPOINTS")
@@ -41,7 +41,7 @@ func EndpointUnreachable(endpoint, failure string) Problem {
 // EndpointUnknown describes an unresponsive endpoint that is not in the member list. members lists
 // the endpoints that did respond.
 func EndpointUnknown(endpoint, failure string, members []string) Problem {
-	return degraded("unknown_endpoint", "%s", failure).
+	return rowOf("unknown_endpoint").problem("%s", failure).
 		about(subject{subjectEndpoint, endpoint}).
 		advise("No member of the cluster has this address. If the member was just added, start it").
 		run("If it was removed or has moved, correct --endpoints or METACTL_ENDPOINTS",
@@ -58,11 +58,11 @@ func statusCommand(endpoints ...string) string {
 // removed.
 func MemberAddressUnknown(id string, hasLeader bool) Problem {
 	if !hasLeader {
-		return degraded("member_address_unknown", "the address of member %s is unknown while there is no metasrv leader", id).
+		return rowOf("member_address_unknown").problem("the address of member %s is unknown while there is no metasrv leader", id).
 			ofMember(id).
 			run("Start it on its machine", cmdStartMember)
 	}
-	return degraded("member_address_unknown", "member %s has not told the cluster its address yet", id).
+	return rowOf("member_address_unknown").problem("member %s has not told the cluster its address yet", id).
 		ofMember(id).
 		run("Start it on its machine", cmdStartMember).
 		run("If it has just started, wait", cmdAwaitElection).
@@ -75,7 +75,7 @@ func MemberNotReady(id, reason string, voter bool) Problem {
 	if voter {
 		advice = "Stop no other member, and wait until it is"
 	}
-	return degraded("member_not_ready", "member %s is not ready: %s", id, reason).
+	return rowOf("member_not_ready").problem("member %s is not ready: %s", id, reason).
 		ofMember(id).
 		run(advice, cmdAwaitCatchUp).
 		inspect("If that lasts, look at its log and its metrics", "metactl debug bundle")
@@ -95,7 +95,7 @@ const kindNotJoined = "member_not_joined"
 
 // MemberNotJoined describes a running member that has not joined the cluster.
 func MemberNotJoined(id string, wait JoinWait) Problem {
-	p := degraded(kindNotJoined, "member %s takes no part in the cluster: it waits for %s", id, wait.Reason).ofMember(id)
+	p := rowOf(kindNotJoined).problem("member %s takes no part in the cluster: it waits for %s", id, wait.Reason).ofMember(id)
 	if wait.Command != "" {
 		return p.run("Run", wait.Command).run("If it is not needed, stop it on its machine", cmdDisableMember)
 	}
@@ -108,7 +108,7 @@ func MemberNotJoined(id string, wait JoinWait) Problem {
 // NonVoterNotPromoted describes a non-voter that is ready for promotion. It is only a notice,
 // because permanent non-voters are allowed.
 func NonVoterNotPromoted(id string) Problem {
-	return notice(KindNonVoter, "member %s doesn't vote, so it can't stand in for a voter that fails", id).
+	return rowOf(KindNonVoter).problem("member %s doesn't vote, so it can't stand in for a voter that fails", id).
 		ofMember(id).
 		run("Let it vote", "metactl member promote "+shell.Arg(id))
 }
@@ -116,7 +116,7 @@ func NonVoterNotPromoted(id string) Problem {
 // MemberWithoutLeader describes a reachable member that sees no leader, although the cluster has
 // one. A likely cause is a wrong raft address for the member.
 func MemberWithoutLeader(id, endpoint, raftAddr, leader string) Problem {
-	return degraded("member_without_leader", "%s at %s doesn't hear the metasrv leader %s", id, endpoint, leader).
+	return rowOf("member_without_leader").problem("%s at %s doesn't hear the metasrv leader %s", id, endpoint, leader).
 		ofMember(id).
 		run("If that lasts, look at the network between them, or tell the cluster the address of "+id,
 			"metactl member update "+shell.Arg(id, "--raft-addr", shell.Quote(raftAddr)))
@@ -125,7 +125,7 @@ func MemberWithoutLeader(id, endpoint, raftAddr, leader string) Problem {
 // ClaimedByOtherCluster describes a process that another cluster lists as its member. claim is the
 // process's own message.
 func ClaimedByOtherCluster(id, claim string) Problem {
-	return degraded("claimed_by_other_cluster", "%s", claim).
+	return rowOf("claimed_by_other_cluster").problem("%s", claim).
 		ofMember(id).
 		run("To stop a member, run on its machine", cmdStopMember).
 		run("Only if its data is lost, run on the other cluster", "metactl member remove "+shell.Arg(id))
@@ -133,7 +133,7 @@ func ClaimedByOtherCluster(id, claim string) Problem {
 
 // ClusterIDMismatch describes two endpoints that belong to different clusters.
 func ClusterIDMismatch(one string, cluster uint64, other string, otherCluster uint64) Problem {
-	return degraded("mixed_clusters", "%s belongs to cluster %d, but %s belongs to cluster %d", one, cluster, other, otherCluster).
+	return rowOf("mixed_clusters").problem("%s belongs to cluster %d, but %s belongs to cluster %d", one, cluster, other, otherCluster).
 		about(subject{subjectEndpoint, one}, subject{subjectEndpoint, other}).
 		run("Name the endpoints of one cluster. For the first", statusCommand(one)).
 		run("For the second", statusCommand(other))
@@ -154,7 +154,7 @@ func ClusterIncarnationMismatch(cluster uint64, one, other EndpointIncarnation) 
 	description := fmt.Sprintf("%s and %s belong to different incarnations of cluster %d (%016x and %016x), before and after a restore or a recovery",
 		one.Endpoint, other.Endpoint, cluster, one.ID, other.ID)
 	if one.Generation == other.Generation { // two restores of one backup
-		return degraded("mixed_incarnations", "%s", description).
+		return rowOf("mixed_incarnations").problem("%s", description).
 			about(subject{subjectEndpoint, one.Endpoint}, subject{subjectEndpoint, other.Endpoint}).
 			run("Name the endpoints of one incarnation. For the first", statusCommand(one.Endpoint)).
 			run("For the second", statusCommand(other.Endpoint))
@@ -163,7 +163,7 @@ func ClusterIncarnationMismatch(cluster uint64, one, other EndpointIncarnation) 
 	if other.Generation > one.Generation {
 		later = other
 	}
-	return degraded("mixed_incarnations", "%s", description).
+	return rowOf("mixed_incarnations").problem("%s", description).
 		about(subject{subjectEndpoint, one.Endpoint}, subject{subjectEndpoint, other.Endpoint}).
 		run("Name only endpoints of the later incarnation", statusCommand(later.Endpoint))
 }
@@ -185,22 +185,22 @@ func ElectionPending() Problem {
 }
 
 func leaderless() Problem {
-	return unavailable("no_leader",
+	return rowOf("no_leader").problem(
 		"the cluster has no metasrv leader: metadata writes and heartbeats fail until a majority of the members is up and connected")
 }
 
 // LeaderUnreachable describes a metasrv leader that exists, but has not responded to the caller.
 func LeaderUnreachable(description string) Problem {
-	return unavailable("unreachable_leader", "%s", description).
+	return rowOf("unreachable_leader").problem("%s", description).
 		run("Look at the network between this machine and the leader. If the leader is slow", "metactl status --timeout 30s")
 }
 
 // BootstrapPending describes a member that can't bootstrap or join yet, while no leader is known.
 func BootstrapPending(id string, wait JoinWait) Problem {
 	if wait.Command != "" { // a joining member; its cluster may have a leader
-		return MemberNotJoined(id, wait).unavailableIf(true)
+		return MemberNotJoined(id, wait).severityIf(true, severityUnavailable)
 	}
-	p := unavailable(kindBootstrapPending, "the cluster has no metasrv leader yet: %s waits for %s", id, wait.Reason).ofMember(id)
+	p := rowOf(kindBootstrapPending).problem("the cluster has no metasrv leader yet: %s waits for %s", id, wait.Reason).ofMember(id)
 	if !wait.MemberSilent {
 		return p.run("If the member names a correction, make it. Then wait", cmdAwaitElection)
 	}
@@ -210,7 +210,7 @@ func BootstrapPending(id string, wait JoinWait) Problem {
 
 // LeaderNotReady describes a new metasrv leader that doesn't serve yet.
 func LeaderNotReady(id string) Problem {
-	return unavailable("leader_not_ready", "%s is taking over as metasrv leader", id).
+	return rowOf("leader_not_ready").problem("%s is taking over as metasrv leader", id).
 		ofMember(id).
 		run("That takes some seconds. Wait for it", cmdAwaitElection)
 }
@@ -218,26 +218,26 @@ func LeaderNotReady(id string) Problem {
 // MemberStarting describes a member that can't report the cluster's health, because it is starting
 // or stopping.
 func MemberStarting() Problem {
-	return unavailable("member_starting", "the member is starting or stopping").
+	return rowOf("member_starting").problem("the member is starting or stopping").
 		run("Ask another member, or wait", cmdAwaitCatchUp)
 }
 
 // MemberListUnavailable describes a failure to read the member list.
 func MemberListUnavailable() Problem {
-	return degraded("member_list_unavailable", "the list of the members could not be read, so only the endpoints were asked").
+	return rowOf("member_list_unavailable").problem("the list of the members could not be read, so only the endpoints were asked").
 		run("Give it more time", "metactl status --timeout 30s")
 }
 
 // StatsUnavailable describes a failed Stats call to the metasrv leader.
 func StatsUnavailable(err error) Problem {
-	return degraded("stats_unavailable", "the totals of the cluster could not be read: %s", err.Error()).
+	return rowOf("stats_unavailable").problem("the totals of the cluster could not be read: %s", err.Error()).
 		run("Give it more time", "metactl status --timeout 30s")
 }
 
 // StatesDiverged describes diverged state machines, where no majority of members has the same
 // state. cause lists the members.
 func StatesDiverged(cause string) Problem {
-	return degraded("states_diverged", "writes are refused: %s", cause).
+	return rowOf("states_diverged").problem("writes are refused: %s", cause).
 		inspect("Keep all data folders. Save the state of each member", "metactl snapshot save FILE --stale --endpoints HOST:PORT").
 		run("Find out which one is right, and start the cluster from it", "metasrv restore")
 }
@@ -245,7 +245,7 @@ func StatesDiverged(cause string) Problem {
 // DiskFull describes a full disk on one member or on a majority. full is the server's
 // message, which identifies the members.
 func DiskFull(full string, members []string) Problem {
-	return degraded("member_disk_full", "%s", full).
+	return rowOf("member_disk_full").problem("%s", full).
 		about(subjects(subjectMember, members)...).
 		run("If no space can be made, move the data folder to a larger disk, on the member's machine", cmdMoveDataDir).
 		run("Then change data-dir in its configuration, and start it", cmdStartMember)

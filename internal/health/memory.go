@@ -46,11 +46,11 @@ func (m Memory) MemberProblems() (problems []Problem) {
 	}
 	limit := humanize.IBytes(m.Limit)
 	if m.Live >= percentOf(m.Limit, fullHeapPercent) {
-		p := notice("memory_low", "member %s needs %s of its memory limit of %s", m.Member, humanize.IBytes(m.Live), limit)
+		p := rowOf("memory_low").problem("member %s needs %s of its memory limit of %s", m.Member, humanize.IBytes(m.Live), limit)
 		problems = append(problems, m.adviseMoreMemory(p))
 	}
 	if m.Quota > m.maxState() {
-		p := notice("quota_too_high", "the state quota of %s doesn't protect member %s: its memory limit of %s is safe for only %s",
+		p := rowOf("quota_too_high").problem("the state quota of %s doesn't protect member %s: its memory limit of %s is safe for only %s",
 			humanize.IBytes(m.Quota), m.Member, limit, humanize.IBytes(m.maxState()))
 		problems = append(problems, m.adviseQuotaAndMemory(p))
 	}
@@ -64,13 +64,13 @@ func (m Memory) maxState() uint64 { return percentOf(m.Limit, maxStatePercent) }
 func (m Memory) largeState() Problem {
 	state, limit, safe := humanize.IBytes(m.State), humanize.IBytes(m.Limit), humanize.IBytes(m.maxState())
 	if m.State < m.maxState() {
-		return notice("state_large", "the state has %s, and the memory limit of member %s, %s, is safe for %s", state, m.Member, limit, safe)
+		return rowOf("state_large").problem("the state has %s, and the memory limit of member %s, %s, is safe for %s", state, m.Member, limit, safe)
 	}
 	const text = "member %s may run out of memory: the state has %s, but its memory limit of %s is safe for only %s"
 	if !m.CanSetQuota || m.LimitIsEstimate && m.State < percentOf(m.Limit, maxEstimatedPercent) {
-		return notice("state_large", text, m.Member, state, limit, safe)
+		return rowOf("state_large").problem(text, m.Member, state, limit, safe)
 	}
-	return degraded("state_too_large", text, m.Member, state, limit, safe)
+	return rowOf("state_too_large").problem(text, m.Member, state, limit, safe)
 }
 
 // adviseQuotaAndMemory suggests a quota first, if a safe quota leaves the state space to grow.
@@ -95,9 +95,9 @@ func (m Memory) QuotaProblems() []Problem {
 		return nil
 	}
 	state, quota := humanize.IBytes(m.State), humanize.IBytes(m.Quota)
-	p := notice("quota_near", "the state has %s. At its quota of %s, new keys and tables will be refused", state, quota)
+	p := rowOf("quota_near").problem("the state has %s. At its quota of %s, new keys and tables will be refused", state, quota)
 	if m.State >= m.Quota {
-		p = degraded("quota_exceeded", "new keys and tables are refused: the state has %s, and has reached its quota of %s", state, quota)
+		p = rowOf("quota_exceeded").problem("new keys and tables are refused: the state has %s, and has reached its quota of %s", state, quota)
 	}
 	return []Problem{p.inspect("Count the keys below a prefix", "metactl kv get PREFIX --prefix --count-only").
 		run("Delete unused keys", cmdDeleteKeys).

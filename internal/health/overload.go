@@ -83,7 +83,7 @@ func NodeOverloaded(o Overload, unlisted int) Problem {
 		if unlisted > 0 {
 			cause += ". Also overloaded: " + plural.Count(uint64(unlisted), "more node")
 		}
-		return notice("overloaded_node", "node %d stays overloaded, at %.0f %%: %s", o.Node, 100*o.Utilisation, cause).about(nodeSubject(o.Node))
+		return rowOf("overloaded_node").problem("node %d stays overloaded, at %.0f %%: %s", o.Node, 100*o.Utilisation, cause).about(nodeSubject(o.Node))
 	}
 	watch := fmt.Sprintf("metactl top --node %d", o.Node)
 	change, command := o.change()

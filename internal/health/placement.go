@@ -59,7 +59,7 @@ func RuleViolated(rule string, n uint64, region metasrv.RegionID, obstacle strin
 	if len(otherRules) > 0 {
 		text += ". Also violated: " + strings.Join(otherRules, ", ")
 	}
-	p := degraded(KindViolatedRule, "%s", text).suchAs(subject{subjectRule, rule}, regionSubject(region))
+	p := rowOf(KindViolatedRule).problem("%s", text).suchAs(subject{subjectRule, rule}, regionSubject(region))
 	if obstacle != "" {
 		return p.run("Start datanodes that fit the rule, or remove it", "metactl scheduler rule remove "+shell.Arg(rule))
 	}
@@ -74,7 +74,7 @@ func NodesOverbooked(node metasrv.NodeID, otherNodeCount int, c PlacementFixMode
 	if otherNodeCount > 0 {
 		text += ". The same holds for " + plural.Count(uint64(otherNodeCount), "more node")
 	}
-	p := degraded(KindOverbookedNode, "%s", text).suchAs(nodeSubject(node)).withPlacementFix(c)
+	p := rowOf(KindOverbookedNode).problem("%s", text).suchAs(nodeSubject(node)).withPlacementFix(c)
 	if someExcluded {
 		p = p.run("Excluded tables stay. To let one move", "metactl scheduler include TABLE")
 	}
@@ -84,7 +84,7 @@ func NodesOverbooked(node metasrv.NodeID, otherNodeCount int, c PlacementFixMode
 // RegionsInOneZone describes n regions whose replicas are all in one zone. region is an example.
 // The two node ids are the source and the target of a suggested migration.
 func RegionsInOneZone(n uint64, region metasrv.RegionID, zone string, from, to metasrv.NodeID, c PlacementFixMode) Problem {
-	return notice("regions_in_one_zone", "all replicas of %s are in one zone, although there are datanodes in others. "+
+	return rowOf("regions_in_one_zone").problem("all replicas of %s are in one zone, although there are datanodes in others. "+
 		"For example, region %s is only in zone %s", plural.Count(n, "region"), region, zone).
 		suchAs(regionSubject(region)).
 		withPlacementFix(c).

@@ -2,7 +2,6 @@ package health
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -10,8 +9,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Problem is a fault of a cluster, or a notice, with the steps that fix it. Each kind has its own
-// constructor. A Problem is immutable: its methods return copies.
+// Problem is a fault of a cluster, or a notice, with the steps that fix it. Each kind has a row
+// in kinds.txt, and a constructor. A Problem is immutable: its methods return copies.
 type Problem struct {
 	// kind is a stable name for programs.
 	kind     string
@@ -43,9 +42,8 @@ const (
 	severityUnavailable = metasrvpb.ProblemSeverity_PROBLEM_SEVERITY_UNAVAILABLE
 )
 
-// Kinds of problems that are not in StatusResponse.problems, and that several functions use.
+// Names of kinds that are not in StatusResponse.problems, and that other code looks for.
 const (
-	KindMemberSilent   = "silent_member"
 	KindNonVoter       = "non_voter"
 	KindQuarantined    = "quarantined"
 	KindFailoverPaused = "failover_paused"
@@ -80,29 +78,6 @@ const (
 	cmdAwaitCatchUp  = "metactl status --wait 10m"
 	cmdAwaitLease    = "metactl status --wait 1h"
 )
-
-// notice returns a problem that leaves the cluster healthy.
-func notice(kind, format string, args ...any) Problem {
-	return Problem{kind: kind, severity: severityNotice, description: fmt.Sprintf(format, args...)}
-}
-
-// degraded returns a problem that degrades the cluster.
-func degraded(kind, format string, args ...any) Problem {
-	return Problem{kind: kind, severity: severityDegraded, description: fmt.Sprintf(format, args...)}
-}
-
-// unavailable returns a problem that keeps metasrv from accepting writes.
-func unavailable(kind, format string, args ...any) Problem {
-	return Problem{kind: kind, severity: severityUnavailable, description: fmt.Sprintf(format, args...)}
-}
-
-// unavailableIf raises the severity if the problem blocks writes.
-func (p Problem) unavailableIf(blocksWrites bool) Problem {
-	if blocksWrites {
-		p.severity = severityUnavailable
-	}
-	return p
-}
 
 // run adds a step whose command fixes the problem, or waits until it is resolved.
 func (p Problem) run(advice, command string) Problem {

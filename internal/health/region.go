@@ -24,7 +24,7 @@ func RegionsLost(n uint64, r *metasrvpb.RegionRemedy) Problem {
 	}
 	const survivorAdvice = "Another replica may have a part of the rows"
 	recoverNode := fmt.Sprintf("metactl region recover --node %d", r.GetNodeId()) // only shows what would be lost
-	p := degraded(kindRegionsLost, "%s %s lost, because no datanode has all rows", plural.Count(n, "region"), isOrAre(n)).
+	p := rowOf(kindRegionsLost).problem("%s %s lost, because no datanode has all rows", plural.Count(n, "region"), isOrAre(n)).
 		outageOf(r.GetTables()).
 		withRemedy(r, n, true)
 	switch {
@@ -40,7 +40,7 @@ func RegionsLost(n uint64, r *metasrvpb.RegionRemedy) Problem {
 
 // RegionsUnwritable describes n regions that can't accept writes and can't fail over.
 func RegionsUnwritable(n uint64, r *metasrvpb.RegionRemedy) Problem {
-	p := degraded(kindRegionsUnwritable, "%s can't be written", plural.Count(n, "region")).outageOf(r.GetTables()).withRemedy(r, n, true)
+	p := rowOf(kindRegionsUnwritable).problem("%s can't be written", plural.Count(n, "region")).outageOf(r.GetTables()).withRemedy(r, n, true)
 	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_START_NODE {
 		node := "the node"
 		if r.GetNodes() != nil {
@@ -59,7 +59,7 @@ func RegionsReadOnly(n uint64, r *metasrvpb.RegionRemedy, nodeDataNeeded bool) P
 	if names := r.GetTables().GetNames(); len(names) == 1 {
 		table = names[0]
 	}
-	return degraded(kindRegionsReadOnly, "%s %s below the minimum of in-sync replicas, so writes are refused", plural.Count(n, "region"), isOrAre(n)).
+	return rowOf(kindRegionsReadOnly).problem("%s %s below the minimum of in-sync replicas, so writes are refused", plural.Count(n, "region"), isOrAre(n)).
 		outageOf(r.GetTables()).
 		withRemedy(r, n, keepDisk).
 		inspect("To accept writes with fewer copies", "metactl table alter "+shell.Arg(table, "--min-in-sync-replicas 1"))
@@ -72,7 +72,7 @@ func RegionsReadOnly(n uint64, r *metasrvpb.RegionRemedy, nodeDataNeeded bool) P
 // advice then omits replacing its disk, which would lose data, and draining it, which could not
 // finish.
 func RegionsUnderReplicated(n uint64, r *metasrvpb.RegionRemedy, nodeDataNeeded bool) Problem {
-	p := degraded(kindRegionsShort, "%s %s short of complete replicas", plural.Count(n, "region"), isOrAre(n)).withRemedy(r, n, nodeDataNeeded)
+	p := rowOf(kindRegionsShort).problem("%s %s short of complete replicas", plural.Count(n, "region"), isOrAre(n)).withRemedy(r, n, nodeDataNeeded)
 	if node := r.GetNodeId(); r.GetStep() == metasrvpb.RegionStep_REGION_STEP_START_NODE && !nodeDataNeeded {
 		p = p.drain(fmt.Sprintf("If node %d stays down, rebuild its replicas elsewhere", node), metasrv.NodeID(node))
 	}

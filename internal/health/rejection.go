@@ -33,7 +33,7 @@ const (
 // CallerRefused describes a reachable endpoint that rejects this caller. id is the member at the
 // endpoint, or "" if unknown. failure is the error message.
 func CallerRefused(id, endpoint, failure string, why RejectionReason) Problem {
-	p := degraded("caller_refused", "%s", failure).ofMember(id).about(subject{subjectEndpoint, endpoint})
+	p := rowOf("caller_refused").problem("%s", failure).ofMember(id).about(subject{subjectEndpoint, endpoint})
 	switch why {
 	case NeedsCertificate:
 		return p.run("Ask with a certificate that it accepts", "metactl status --cacert FILE --cert FILE --key FILE")

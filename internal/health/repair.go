@@ -48,28 +48,29 @@ func roughDuration(ms uint64) string {
 
 // DrainBlocked describes a running drain whose replicas the other datanodes can't take.
 func DrainBlocked(node metasrv.NodeID, obstacle string) Problem {
-	return notice("blocked_drain", "the drain of node %d can't finish, and the node gets no new replicas meanwhile: %s", node, obstacle).
+	return rowOf("blocked_drain").problem("the drain of node %d can't finish, and the node gets no new replicas meanwhile: %s", node, obstacle).
 		about(nodeSubject(node)).
 		run("Start another datanode, or end the drain", fmt.Sprintf("metactl node undrain %d", node))
 }
 
 // ZoneLossStopsFailover describes a zone with more datanodes than may fail at once.
 func ZoneLossStopsFailover(zone string, nodes, all int, maxPercent uint32) Problem {
-	return notice("critical_zone", "the loss of zone %q would stop failover, because it has %d of %d datanodes, and max-failed-percent is %d",
+	return rowOf("critical_zone").problem("the loss of zone %q would stop failover, because it has %d of %d datanodes, and max-failed-percent is %d",
 		zone, nodes, all, maxPercent).
 		run("Add datanodes to other zones, or let one whole zone fail over", "metactl config set zone-failover on")
 }
 
 // MinInSyncNotApplied describes tables that can't get the cluster's minimum of in-sync replicas.
 func MinInSyncNotApplied(tables uint64, minimum uint32, first metasrv.TableName, reason string) Problem {
-	return notice("min_in_sync_pending", "the minimum of %d in-sync replicas doesn't apply to %s yet: %s", minimum, plural.Count(tables, "table"), reason).
+	return rowOf("min_in_sync_pending").problem("the minimum of %d in-sync replicas doesn't apply to %s yet: %s",
+		minimum, plural.Count(tables, "table"), reason).
 		suchAs(subject{subjectTable, first.String()}).
 		run("It applies by itself once that is fixed. To exempt the table", "metactl table alter "+shell.Arg(first.String(), "--min-in-sync-replicas 1"))
 }
 
 // NoSpareReplica describes tables that have no more replicas than the cluster's minimum.
 func NoSpareReplica(tables uint64, minimum uint32, first metasrv.TableName) Problem {
-	return notice("no_spare_replica", "writes to %s need all replicas, so they stop whenever a datanode does", plural.Count(tables, "table")).
+	return rowOf("no_spare_replica").problem("writes to %s need all replicas, so they stop whenever a datanode does", plural.Count(tables, "table")).
 		suchAs(subject{subjectTable, first.String()}).
 		run("Add replicas", fmt.Sprintf("metactl table set-replicas %s %d", shell.Arg(first.String()), minimum+1)).
 		inspect("Or accept writes with fewer copies", fmt.Sprintf("metactl config set min-in-sync-replicas %d", min(2, minimum-1)))

@@ -12,7 +12,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Problem kinds that members report in their status. They are also metric label values.
+// Names of kinds that members report in their status, and that other code looks for.
 const (
 	KindLostEntries        = "lost_entries"
 	KindDuplicateMember    = "copied_member"
@@ -23,14 +23,11 @@ const (
 	KindLoopbackAddress    = "loopback_address"
 	KindMissingMembers     = "missing_members"
 	KindPromotionPending   = "promotion_due"
-	KindProtocolError      = "node_protocol_error"
-	KindSharedAddress      = "shared_node_address"
 	KindViolatedRule       = "violated_rule"
 	KindOverbookedNode     = "overbooked_node"
 	KindWrongNodeAddress   = "wrong_node_address"
 	KindPeerTLS            = "peer_tls"
 	KindAuthMissing        = "auth_missing"
-	KindOverloadedLeader   = "overloaded_leader"
 )
 
 // ReportedProblems returns the problems in the status responses of all members, without duplicates.
@@ -73,7 +70,7 @@ func hasProblem(problems []*metasrvpb.Problem, kind, member string) bool {
 // LeaderLacksCommittedEntries describes a member with committed entries that the metasrv leader
 // lacks.
 func LeaderLacksCommittedEntries(id string, conflict error) Problem {
-	return degraded(KindLostEntries, "%s", conflict.Error()).
+	return rowOf(KindLostEntries).problem("%s", conflict.Error()).
 		ofMember(id).
 		inspect("Keep all data folders, and save the current state", "metactl snapshot save FILE").
 		run("Then choose. To go on with the writes of "+id+", and lose the later ones, stop all members, and run on its machine", cmdRecover).
@@ -83,7 +80,7 @@ func LeaderLacksCommittedEntries(id string, conflict error) Problem {
 // DuplicateMember describes two processes that run as one member, on copies of one data folder.
 // location describes where they run.
 func DuplicateMember(id, location string) Problem {
-	return degraded(KindDuplicateMember, "member %s runs %s. The two processes have copies of one data folder, and accept different writes", id, location).
+	return rowOf(KindDuplicateMember).problem("member %s runs %s. The two processes have copies of one data folder, and accept different writes", id, location).
 		ofMember(id).
 		inspect("Save the state of each", "metactl snapshot save FILE --endpoints HOST:PORT").
 		run("Then stop the one that the nodes should not use, on its machine", cmdDisableMember)
@@ -92,7 +89,7 @@ func DuplicateMember(id, location string) Problem {
 // UnreachableFromNodes describes a member whose client port is unreachable from the given nodes,
 // although other members are reachable.
 func UnreachableFromNodes(id, addr string, nodes []uint64) Problem {
-	return degraded(KindUnreachable, "%s, such as node %d, could reach other members, but not member %s at %s",
+	return rowOf(KindUnreachable).problem("%s, such as node %d, could reach other members, but not member %s at %s",
 		plural.Count(uint64(len(nodes)), "node"), nodes[0], id, addr).
 		ofMember(id).
 		suchAs(nodeSubject(nodes[0])).
@@ -102,7 +99,7 @@ func UnreachableFromNodes(id, addr string, nodes []uint64) Problem {
 
 // UnreachableFromClients is like UnreachableFromNodes, for clients that are not nodes.
 func UnreachableFromClients(id, addr string) Problem {
-	return degraded(KindUnreachable, "clients could reach other members, but not member %s at %s", id, addr).
+	return rowOf(KindUnreachable).problem("clients could reach other members, but not member %s at %s", id, addr).
 		ofMember(id).
 		inspect("Look at the firewalls and proxies before that address, and test it from the machine of a client", statusCommand(addr)).
 		run("If this stays after the repair, let the clients try again", "metactl member transfer-leader "+shell.Arg(id))
@@ -111,7 +108,7 @@ func UnreachableFromClients(id, addr string) Problem {
 // ClientPortHangs describes a member that is active in raft, but whose client port times out.
 // failure is the error message.
 func ClientPortHangs(id, failure string, leads bool) Problem {
-	p := degraded("client_port_hangs", "%s, although the other members hear member %s", failure, id).ofMember(id)
+	p := rowOf("client_port_hangs").problem("%s, although the other members hear member %s", failure, id).ofMember(id)
 	if leads {
 		p = p.run("Let another member lead", "metactl member transfer-leader")
 	}
@@ -120,7 +117,7 @@ func ClientPortHangs(id, failure string, leads bool) Problem {
 
 // ForwardingFails describes a follower that can't connect to the gRPC port of the metasrv leader.
 func ForwardingFails(id, leader, addr, reason string) Problem {
-	return notice("forwarding_fails", "member %s can't forward calls of HTTP and GreptimeDB clients to the metasrv leader %s at %s: %s",
+	return rowOf("forwarding_fails").problem("member %s can't forward calls of HTTP and GreptimeDB clients to the metasrv leader %s at %s: %s",
 		id, leader, addr, reason).
 		ofMember(id).
 		suchAs(subject{subjectMember, leader}).
@@ -134,7 +131,7 @@ func WrongMemberAtAddress(id, addr, other string, cluster uint64) Problem {
 	if cluster != 0 {
 		other += fmt.Sprintf(" of another cluster (%d)", cluster)
 	}
-	return degraded(KindWrongAddress, "member %s responds at %s, which is the address of member %s", other, addr, id).
+	return rowOf(KindWrongAddress).problem("member %s responds at %s, which is the address of member %s", other, addr, id).
 		ofMember(id).
 		run("If DNS is out of date, correct it. If "+id+" doesn't run, start it on its machine", cmdStartMember).
 		run("Then wait", cmdAwaitElection)
@@ -142,7 +139,7 @@ func WrongMemberAtAddress(id, addr, other string, cluster uint64) Problem {
 
 // OpenFileLimitReached describes a member that refuses clients because of the limit of open files.
 func OpenFileLimitReached(id string, connections, files int) Problem {
-	return degraded(KindTooManyConnections, "member %s refuses clients: it has the %d connections that its limit of %d open files allows",
+	return rowOf(KindTooManyConnections).problem("member %s refuses clients: it has the %d connections that its limit of %d open files allows",
 		id, connections, files).
 		ofMember(id).
 		run("Close unused clients, or raise LimitNOFILE or ulimit -n, and restart it on its machine", cmdRestartMember)
@@ -150,14 +147,14 @@ func OpenFileLimitReached(id string, connections, files int) Problem {
 
 // ConnectionLimitReached describes a member that refuses clients because of --max-connections.
 func ConnectionLimitReached(id string, connections int) Problem {
-	return degraded(KindTooManyConnections, "member %s refuses clients: it has the %d connections that max-connections allows", id, connections).
+	return rowOf(KindTooManyConnections).problem("member %s refuses clients: it has the %d connections that max-connections allows", id, connections).
 		ofMember(id).
 		run("Close unused clients, or raise max-connections in its configuration, and reload it on its machine", cmdReloadMember)
 }
 
 // DiskSlow describes a member whose disk is much slower than those of a majority.
 func DiskSlow(id string, write time.Duration) Problem {
-	return degraded(KindSlowDisk, "the disk of member %s needs %s for a write, much longer than the others. Writes get as slow if another member fails",
+	return rowOf(KindSlowDisk).problem("the disk of member %s needs %s for a write, much longer than the others. Writes get as slow if another member fails",
 		id, write.Round(10*time.Millisecond)).
 		ofMember(id).
 		run("Look for other load on that disk, or move the data folder to a faster one. Then wait", cmdAwaitElection)
@@ -166,7 +163,7 @@ func DiskSlow(id string, write time.Duration) Problem {
 // HeartbeatsSlowedDown describes a metasrv leader that has lengthened the heartbeat interval and
 // the lease, and keeps up at that pace.
 func HeartbeatsSlowedDown(interval, lease time.Duration) Problem {
-	return degraded(KindOverloadedLeader,
+	return rowOf("overloaded_leader").problem(
 		"the metasrv leader fell behind with heartbeats. It now asks for one every %s, and grants leases of %s, so failover takes that long",
 		interval, lease).
 		run("This ends by itself when the load allows it", cmdAwaitCatchUp).
@@ -179,14 +176,14 @@ func LeaderBehind(delay, interval, lease time.Duration, canExtend bool) Problem 
 	text := fmt.Sprintf("the metasrv leader is behind: heartbeats wait for %s. It asks for one every %s, and grants leases of %s", delay.Round(10*time.Millisecond), interval, lease)
 	switch {
 	case canExtend:
-		return degraded(KindOverloadedLeader, "%s. It lengthens both up to a limit", text).
+		return rowOf("overloaded_leader").problem("%s. It lengthens both up to a limit", text).
 			run(overloadRemedy+". Then wait", cmdAwaitCatchUp)
 	case lease < 10*interval:
-		return degraded(KindOverloadedLeader, "%s", text).
+		return rowOf("overloaded_leader").problem("%s", text).
 			run("It can't lengthen them until all members are upgraded. Until then", fmt.Sprintf("metactl config set lease %s", 10*interval)).
 			advise(overloadRemedy)
 	}
-	return degraded(KindOverloadedLeader, "%s", text).
+	return rowOf("overloaded_leader").problem("%s", text).
 		run("Upgrade all members, so that it can lengthen them. "+overloadRemedy+". Then wait", cmdAwaitCatchUp)
 }
 
@@ -201,7 +198,7 @@ func LeaseTooShortForLeaderChange(leaderChange, configured, granted, interval ti
 	if granted < 2*leaderChange {
 		text += ". Datanodes may refuse writes for a while when the metasrv leader changes"
 	}
-	return notice("lease_too_short", "%s", text).
+	return rowOf("lease_too_short").problem("%s", text).
 		run("Give the members more CPU, or configure a lease that needs no extension",
 			fmt.Sprintf("metactl config set lease %s", (3*leaderChange).Truncate(time.Second)+time.Second))
 }
@@ -210,7 +207,7 @@ const overloadRemedy = "If it lasts, give the members more CPU and check the net
 
 // MembersOnLoopback describes members that all advertise the same loopback address to clients.
 func MembersOnLoopback(ids []string, addr string) Problem {
-	return degraded(KindLoopbackAddress, "the members %s all tell clients the address %s, so clients can't follow redirects to them",
+	return rowOf(KindLoopbackAddress).problem("the members %s all tell clients the address %s, so clients can't follow redirects to them",
 		strings.Join(ids, ", "), addr).
 		suchAs(subjects(subjectMember, ids)...).
 		run("Set grpc-addr of each to an address of its machine, and restart one at a time", cmdRestartMember)
@@ -220,17 +217,18 @@ func MembersOnLoopback(ids []string, addr string) Problem {
 // lost lists the ids of the former voters. After a restore it is only a notice, because the backup
 // may have been restored just for inspection. auto is true if members join by themselves.
 func MembersMissing(missing int, lost []string, recovered, auto bool) Problem {
-	build, event := notice, "restore"
+	event := "restore"
 	if recovered {
-		build, event = degraded, "recovery"
+		event = "recovery"
 	}
 	add := step{"Start each new member with an empty folder, and add it", "metactl member add NEW-ID --raft-addr HOST:PORT --promote"}
 	if auto {
 		add = step{"New members join by themselves. Start them with empty folders, each on its machine", cmdStartMember}
 	}
 	n := uint64(missing)
-	return build(KindMissingMembers, "%s %s missing since the %s, in which the cluster lost %s",
+	return rowOf(KindMissingMembers).problem("%s %s missing since the %s, in which the cluster lost %s",
 		plural.Count(n, "member"), isOrAre(n), event, strings.Join(lost, ", ")).
+		severityIf(recovered, severityDegraded).
 		suchAs(subjects(subjectMember, lost)...).
 		run(add.advice, add.command).
 		run("To go on with one member fewer", "metactl member remove "+shell.Arg(lost[len(lost)-1]))
@@ -238,7 +236,7 @@ func MembersMissing(missing int, lost []string, recovered, auto bool) Problem {
 
 // PromotionPending describes a non-voter that will be promoted automatically once it has caught up.
 func PromotionPending(id string) Problem {
-	return degraded(KindPromotionPending, "member %s doesn't vote yet, and is promoted as soon as it has caught up", id).
+	return rowOf(KindPromotionPending).problem("member %s doesn't vote yet, and is promoted as soon as it has caught up", id).
 		ofMember(id).
 		run("Wait for it", cmdAwaitCatchUp).
 		run("If that lasts, this says why", "metactl member promote "+shell.Arg(id))
@@ -251,14 +249,14 @@ func NodeBreaksProtocol(node metasrv.NodeID, mistake string, otherNodeCount int)
 	if otherNodeCount > 0 {
 		text += fmt.Sprintf(". Also affected: %s", plural.Count(uint64(otherNodeCount), "more node"))
 	}
-	return degraded(KindProtocolError, "%s", text).
+	return rowOf("node_protocol_error").problem("%s", text).
 		suchAs(nodeSubject(node)).
 		run("Fix the datanode; see docs/datanode-protocol.md. Test it with", "metactl check datanode -- COMMAND")
 }
 
 // NodesShareAddress describes running datanodes that advertise the same address.
 func NodesShareAddress(nodes []metasrv.NodeID, addr string) Problem {
-	return degraded(KindSharedAddress, "the datanodes %d and %d both advertise %s, so requests for one of them fail", nodes[0], nodes[1], addr).
+	return rowOf("shared_node_address").problem("the datanodes %d and %d both advertise %s, so requests for one of them fail", nodes[0], nodes[1], addr).
 		suchAs(nodeSubject(nodes[0]), nodeSubject(nodes[1])).
 		run("Restart one of them with the address at which other nodes reach it. Then wait", cmdAwaitElection)
 }
@@ -272,11 +270,11 @@ func WrongNodeAtAddress(node metasrv.NodeID, addr string, down bool, caller meta
 		text += fmt.Sprintf(". The same holds for %s", plural.Count(uint64(otherNodeCount), "more datanode"))
 	}
 	if down {
-		return degraded(KindWrongNodeAddress, "%s", text).
+		return rowOf(KindWrongNodeAddress).problem("%s", text).
 			suchAs(nodeSubject(node)).
 			run(fmt.Sprintf("Start node %d again, at a free address. If it is gone for good", node), fmt.Sprintf("metactl node remove %d --force", node))
 	}
-	return degraded(KindWrongNodeAddress, "%s", text).
+	return rowOf(KindWrongNodeAddress).problem("%s", text).
 		suchAs(nodeSubject(node)).
 		advise("If DNS is out of date, correct it").
 		run(fmt.Sprintf("Otherwise restart node %d with the address at which other nodes reach it. Then wait", node), cmdAwaitElection)
@@ -289,7 +287,7 @@ func ImplausibleNodeStats(node metasrv.NodeID, example string, otherNodeCount in
 	if otherNodeCount > 0 {
 		text += fmt.Sprintf(". The same holds for %s", plural.Count(uint64(otherNodeCount), "more node"))
 	}
-	return notice("implausible_stats", "%s", text).
+	return rowOf("implausible_stats").problem("%s", text).
 		suchAs(nodeSubject(node)).
 		inspect("They are dropped. Look at its counters and its stated capacity", fmt.Sprintf("metactl node get %d", node)).
 		drain("If they can't be corrected, move its replicas away", node)
@@ -297,14 +295,14 @@ func ImplausibleNodeStats(node metasrv.NodeID, example string, otherNodeCount in
 
 // PurgesBlocked describes dropped tables whose objects can't be deleted from their shared store.
 func PurgesBlocked(tables uint64, example error) Problem {
-	return notice("purge_blocked", "the objects of %s can't be deleted yet, such as of %v", plural.Count(tables, "dropped table"), example).
+	return rowOf("purge_blocked").problem("the objects of %s can't be deleted yet, such as of %v", plural.Count(tables, "dropped table"), example).
 		advise("If the store is gone for good, remove all its datanodes").
 		run("Otherwise start one, and let it delete objects. Then wait", cmdAwaitCatchUp)
 }
 
 // StoreNotListed describes a shared store that may have tables that a restored state lacks.
 func StoreNotListed(waitsFor string) Problem {
-	return notice("store_not_listed", "tables may still be missing after the restore, which waits for %s", waitsFor).
+	return rowOf("store_not_listed").problem("tables may still be missing after the restore, which waits for %s", waitsFor).
 		inspect("See what has come back", "metactl quarantine show").
 		run("Start a datanode of that store if none runs. Then wait", cmdAwaitCatchUp)
 }
@@ -312,7 +310,7 @@ func StoreNotListed(waitsFor string) Problem {
 // TableDropsBlocked describes dropped tables whose cleanup is blocked by datanodes that are down.
 // node is one of those datanodes.
 func TableDropsBlocked(tables uint64, node metasrv.NodeID) Problem {
-	return notice("drop_blocked", "the removal of %s waits for datanodes that are down, such as node %d", plural.Count(tables, "dropped table"), node).
+	return rowOf("drop_blocked").problem("the removal of %s waits for datanodes that are down, such as node %d", plural.Count(tables, "dropped table"), node).
 		suchAs(nodeSubject(node)).
 		run("Start that node again. If it is gone for good", fmt.Sprintf("metactl node remove %d --force", node))
 }

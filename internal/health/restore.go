@@ -15,7 +15,7 @@ const maxNamedSenders = 3
 
 // Quarantined describes a restored or recovered cluster that awaits the operator's confirmation.
 func Quarantined(cluster uint64) Problem {
-	return degraded(KindQuarantined, "the state was restored or recovered, and nobody has confirmed it, so no replica is dropped, "+
+	return rowOf(KindQuarantined).problem("the state was restored or recovered, and nobody has confirmed it, so no replica is dropped, "+
 		"and failover, drains and moves wait").
 		inspect("Start all datanodes, and look at what became of the tables", "metactl quarantine show").
 		run("Then confirm it", fmt.Sprintf("metactl quarantine end %d", cluster))
@@ -24,7 +24,7 @@ func Quarantined(cluster uint64) Problem {
 // TablesOrphaned describes n tables that were created after the backup, and that the restore could
 // not rebuild from the datanodes.
 func TablesOrphaned(cluster, n uint64) Problem {
-	return degraded("orphaned_tables", "datanodes keep the replicas of %s that the restored state lacks", plural.Count(n, "table")).
+	return rowOf("orphaned_tables").problem("datanodes keep the replicas of %s that the restored state lacks", plural.Count(n, "table")).
 		inspect("Look at the reason and the ids", "metactl quarantine show").
 		run("To drop the rows of one of them", fmt.Sprintf("metactl quarantine end %d --accept-data-loss --table ID", cluster))
 }
@@ -32,7 +32,7 @@ func TablesOrphaned(cluster, n uint64) Problem {
 // TablesRenamed describes tables that a restore recovered under new names, because their original
 // names were taken.
 func TablesRenamed(names []string) Problem {
-	return notice("renamed_tables", "%s came back under another name after the restore, such as %s", plural.Count(uint64(len(names)), "table"), names[0]).
+	return rowOf("renamed_tables").problem("%s came back under another name after the restore, such as %s", plural.Count(uint64(len(names)), "table"), names[0]).
 		suchAs(subjects(subjectTable, names)...).
 		inspect("All of them", "metactl quarantine show").
 		run("Either table may be the one that was in use, so compare their rows. Then give each the name that it should have",
@@ -46,7 +46,7 @@ func BackupOverdue(store string, last time.Time) Problem {
 	if !last.IsZero() {
 		description = fmt.Sprintf("the last good backup in %s is from %s", store, last.Format("2006-01-02 15:04:05 MST"))
 	}
-	return notice("backup_overdue", "%s", description).
+	return rowOf("backup_overdue").problem("%s", description).
 		inspect("The log of the metasrv leader says why: look for \"no backup was saved\". What is there", "metactl backup list "+shell.Arg(store)).
 		run("Until that is fixed, save a backup yourself", "metactl snapshot save FILE")
 }
@@ -61,7 +61,7 @@ func OtherIncarnationCalls(nodes []metasrv.NodeID, senders []string) Problem {
 	if more := len(senders) - maxNamedSenders; more > 0 {
 		from += fmt.Sprintf(" and %d more", more)
 	}
-	return notice("other_incarnation", "in the last minute, %s, such as node %d, refused requests from %s",
+	return rowOf("other_incarnation").problem("in the last minute, %s, such as node %d, refused requests from %s",
 		plural.Count(uint64(len(nodes)), "datanode"), nodes[0], from).
 		suchAs(nodeSubject(nodes[0])).
 		advise("Stop all processes of the copy, because datanodes of releases up to 0.4.0 would obey it").
@@ -71,14 +71,15 @@ func OtherIncarnationCalls(nodes []metasrv.NodeID, senders []string) Problem {
 
 // Rehearsal describes a cluster that was restored as a copy beside the original.
 func Rehearsal() Problem {
-	return notice("rehearsal", "this cluster is a rehearsal of a restore, so it saves no scheduled backups, and calls no platform").
+	return rowOf("rehearsal").problem("this cluster is a rehearsal of a restore, so it saves no scheduled backups, and calls no platform").
 		advise("Start its datanodes only on copies of their folders, and delete it when you are done").
 		run("To replace the original cluster, stop its members, and restore without --rehearsal", cmdRestore)
 }
 
 // RebuildStillSet describes a member that would rebuild the cluster again if all were empty.
 func RebuildStillSet(id string) Problem {
-	return notice("rebuild_still_set", "member %s runs with --restore-from datanodes, which may rebuild the cluster again if all data folders are lost", id).
+	return rowOf("rebuild_still_set").problem(
+		"member %s runs with --restore-from datanodes, which may rebuild the cluster again if all data folders are lost", id).
 		ofMember(id).
 		run("Remove the setting, and restart it on its machine", cmdRestartMember)
 }
@@ -86,7 +87,7 @@ func RebuildStillSet(id string) Problem {
 // RetainedTablesRestored describes dropped tables from a backup, which metasrv never purges by
 // itself. example is one of them.
 func RetainedTablesRestored(tables uint64, example metasrv.TableID) Problem {
-	return notice("retained_tables_restored", "the restored state has %s that may have been undropped later, so metasrv keeps the rows",
+	return rowOf("retained_tables_restored").problem("the restored state has %s that may have been undropped later, so metasrv keeps the rows",
 		plural.Count(tables, "dropped table")).
 		suchAs(subject{subjectDroppedTable, fmt.Sprint(example)}).
 		inspect("List them", "metactl table list --dropped").

@@ -19,7 +19,7 @@ func SchedulerPaused(end time.Time, reason string) Problem {
 	if reason != "" {
 		text += " (" + reason + ")"
 	}
-	return notice("scheduler_paused", "%s", text).
+	return rowOf("scheduler_paused").problem("%s", text).
 		run("Failover and repairs go on. To end the pause", "metactl scheduler resume")
 }
 
@@ -29,7 +29,7 @@ func PolicyDowngraded(policy, reason string, retryAtMs int64) Problem {
 	if retryAtMs != 0 {
 		reason += ". It tries again at " + time.UnixMilli(retryAtMs).UTC().Format(time.DateTime+" UTC")
 	}
-	return notice("policy_set_back", "metasrv has set the policy %s back to advise: %s", policy, reason).
+	return rowOf("policy_set_back").problem("metasrv has set the policy %s back to advise: %s", policy, reason).
 		about(subject{subjectPolicy, policy}).
 		inspect("Look at its decisions", "metactl decision list --policy "+policy).
 		run("When the cause is gone", "metactl scheduler set "+policy+" auto").
@@ -43,7 +43,7 @@ func NodesFlapping(node metasrv.NodeID, otherNodeCount int) Problem {
 	if otherNodeCount > 0 {
 		text += ". The same holds for " + plural.Count(uint64(otherNodeCount), "more node")
 	}
-	return notice("flapping_node", "%s", text).
+	return rowOf("flapping_node").problem("%s", text).
 		suchAs(nodeSubject(node)).
 		drain("This ends when it has stayed for 2 to 32 minutes. Look for the cause in its log. If it goes on, move its replicas away", node)
 }
@@ -51,7 +51,7 @@ func NodesFlapping(node metasrv.NodeID, otherNodeCount int) Problem {
 // FailoverAwaitsLeaseExpiry describes regions that can't fail over until a datanode's lease
 // expires. wait is a message with the datanode and the time.
 func FailoverAwaitsLeaseExpiry(node metasrv.NodeID, wait string) Problem {
-	return degraded(KindLeaseWait, "%s", wait).
+	return rowOf(KindLeaseWait).problem("%s", wait).
 		AsOutage().
 		about(nodeSubject(node)).
 		run("Start that datanode again, and it serves them at once. Otherwise wait", cmdAwaitLease)
@@ -68,7 +68,7 @@ func GroupProblemText(m *metasrvpb.Problem) string {
 // GroupUnhealthy describes a group that can't be written, or that has nodes out of sync. advice and
 // command are a further step, if command is set.
 func GroupUnhealthy(name, description, advice, command string) Problem {
-	p := degraded(KindGroupUnhealthy, "%s", description).
+	p := rowOf(KindGroupUnhealthy).problem("%s", description).
 		about(subject{subjectGroup, name}).
 		inspect("Start its nodes, and look at their logs. Who writes, and who is in sync", "metactl group list").
 		run("Then wait for them", cmdAwaitCatchUp)
@@ -80,7 +80,7 @@ func GroupUnhealthy(name, description, advice, command string) Problem {
 
 // ProcedureStalled describes a move, a drain or a removal that makes no progress.
 func ProcedureStalled(id uint64, stalledFor time.Duration) Problem {
-	return notice("stalled_procedure", "procedure %d has made no progress for %s", id, stalledFor.Round(time.Minute)).
+	return rowOf("stalled_procedure").problem("procedure %d has made no progress for %s", id, stalledFor.Round(time.Minute)).
 		about(procedureSubject(id)).
 		inspect("What it waits for", fmt.Sprintf("metactl procedure get %d", id)).
 		run("To take its changes back", fmt.Sprintf("metactl procedure cancel %d", id))
@@ -88,7 +88,7 @@ func ProcedureStalled(id uint64, stalledFor time.Duration) Problem {
 
 // SwitchRetried describes a split, a merge or a truncation that has stopped its regions in vain.
 func SwitchRetried(id uint64, what, reason string) Problem {
-	return notice("switch_retried", "procedure %d (%s) makes clients wait repeatedly: %s", id, what, reason).
+	return rowOf("switch_retried").problem("procedure %d (%s) makes clients wait repeatedly: %s", id, what, reason).
 		about(procedureSubject(id)).
 		run("It tries again by itself. To give it up", fmt.Sprintf("metactl procedure cancel %d", id))
 }
@@ -101,5 +101,5 @@ func FailoverPaused(cause, advice, command string) Problem {
 	if advice != "" {
 		advice = strings.ToUpper(advice[:1]) + advice[1:]
 	}
-	return degraded(KindFailoverPaused, "%s", msgFailoverPaused+cause).run(advice, command)
+	return rowOf(KindFailoverPaused).problem("%s", msgFailoverPaused+cause).run(advice, command)
 }

@@ -7,9 +7,6 @@ import (
 	"github.com/metasrv/metasrv/internal/plural"
 )
 
-// KindSchemaNotApplied is the kind of SchemaNotApplied.
-const KindSchemaNotApplied = "schema_not_applied"
-
 // SchemaNotApplied describes a replica that doesn't store the schema of its table. otherNodeCount
 // is the number of other nodes with such replicas.
 func SchemaNotApplied(node metasrv.NodeID, region metasrv.RegionID, reason string, otherNodeCount int) Problem {
@@ -17,7 +14,7 @@ func SchemaNotApplied(node metasrv.NodeID, region metasrv.RegionID, reason strin
 	if otherNodeCount > 0 {
 		text += fmt.Sprintf(". Also affected: %s", plural.Count(uint64(otherNodeCount), "more node"))
 	}
-	return degraded(KindSchemaNotApplied, "%s", text).
+	return rowOf("schema_not_applied").problem("%s", text).
 		suchAs(nodeSubject(node), regionSubject(region)).
 		move("If all replicas refuse the schema, undo the change of the table. Otherwise fix the datanode, or replace the replica",
 			Move{region, node})

@@ -20,7 +20,7 @@ const addAuthAdvice = "Add --auth to its settings, and restart it on its machine
 
 // AuthMissing describes a member that serves no client, because it lacks --auth.
 func AuthMissing(id string) Problem {
-	return degraded(KindAuthMissing, "member %s %s", id, MsgAuthMissing).ofMember(id).run(addAuthAdvice, cmdRestartMember)
+	return rowOf(KindAuthMissing).problem("member %s %s", id, MsgAuthMissing).ofMember(id).run(addAuthAdvice, cmdRestartMember)
 }
 
 // TLSFault is the reason why TLS between two members fails.
@@ -51,7 +51,7 @@ func PeerTLSFails(from, to string, fault TLSFault, cause error) Problem {
 	}
 	renew := renewCommand(owner)
 	const noRestart = "Members read changed files without a restart"
-	p := degraded(KindPeerTLS, "TLS from member %s to %s fails: %v", from, to, cause).ofMember(to).about(subject{subjectMember, from})
+	p := rowOf(KindPeerTLS).problem("TLS from member %s to %s fails: %v", from, to, cause).ofMember(to).about(subject{subjectMember, from})
 	switch fault {
 	case TLSOnOneSide:
 		return p.run("Give both the same --peer-… flags, and restart the changed member", cmdRestartMember)
@@ -70,7 +70,7 @@ func PeerTLSFails(from, to string, fault TLSFault, cause error) Problem {
 
 // TLSPreventsElection describes a cluster without a metasrv leader, in which peer TLS fails.
 func TLSPreventsElection() Problem {
-	return unavailable("tls_prevents_election", "the cluster has no metasrv leader, and TLS between its members fails").
+	return rowOf("tls_prevents_election").problem("the cluster has no metasrv leader, and TLS between its members fails").
 		run("Keep their data folders. Correct the other problems, then wait", cmdAwaitElection)
 }
 
@@ -88,7 +88,7 @@ func IsBlockedOnlyByTLS(s *metasrvpb.StatusResponse) bool {
 // NodeTLSFailures describes TLS handshake failures on a member, which may explain why some nodes
 // send no heartbeats.
 func NodeTLSFailures(member, refusal string) Problem {
-	return notice("node_tls", "nodes are silent, and TLS connections to member %s fail, such as one %s", member, refusal).
+	return rowOf("node_tls").problem("nodes are silent, and TLS connections to member %s fail, such as one %s", member, refusal).
 		ofMember(member).
 		run("If a silent node runs, give it the current CA and a new certificate", "metactl cert create-client NAME --renew")
 }
@@ -96,7 +96,7 @@ func NodeTLSFailures(member, refusal string) Problem {
 // RestoredTokensUnconfirmed describes tokens of a restored state that no admin has confirmed.
 func RestoredTokensUnconfirmed(callers []string) Problem {
 	n := uint64(len(callers))
-	return notice("unconfirmed_tokens", "%s of the restored state %s valid, even if revoked after the backup: %s",
+	return rowOf("unconfirmed_tokens").problem("%s of the restored state %s valid, even if revoked after the backup: %s",
 		plural.Count(n, "token"), isOrAre(n), joinTruncated(callers)).
 		inspect("As an admin, look at them", "metactl token list").
 		run("Revoke again what was revoked", "metactl token revoke NAME").
@@ -149,11 +149,12 @@ func CredentialExpires(e CredentialExpiry, now time.Time) Problem {
 	credential := subject{subjectCredential, e.Name}
 	switch e.Kind {
 	case CredentialCA:
-		return notice("caller_ca_expires", "the CA %q in the certificate chain of callers%s. From then on, these callers can't connect again", e.Name, when).
+		return rowOf("caller_ca_expires").problem("the CA %q in the certificate chain of callers%s. From then on, these callers can't connect again",
+			e.Name, when).
 			about(credential).
 			run("Renew that CA and replace the chains, or give the callers certificates of another CA", "metactl cert create-client NAME --renew")
 	case CredentialCertificate:
-		return notice("caller_certificate_expires", "the certificate of the caller %q%s. From then on, the caller can't connect again", e.Name, when).
+		return rowOf("caller_certificate_expires").problem("the certificate of the caller %q%s. From then on, the caller can't connect again", e.Name, when).
 			about(credential).
 			run("Renew it, and copy the files to the caller", "metactl cert create-client "+shell.Arg(e.Name, "--renew")).
 			advise("If this stays afterwards, restart the caller")
@@ -163,7 +164,7 @@ func CredentialExpires(e CredentialExpiry, now time.Time) Problem {
 	if e.Node != 0 {
 		create += fmt.Sprintf(" --node %d", e.Node)
 	}
-	p := notice("token_expires", "the token %q, which a caller has used in the last minutes,%s", e.Name, when).about(credential)
+	p := rowOf("token_expires").problem("the token %q, which a caller has used in the last minutes,%s", e.Name, when).about(credential)
 	if expired {
 		return p.run(advice, create)
 	}
@@ -172,7 +173,7 @@ func CredentialExpires(e CredentialExpiry, now time.Time) Problem {
 
 // CertificateExpires describes a member's certificate that expires soon.
 func CertificateExpires(member string, ports []string, end time.Time) Problem {
-	return notice("certificate_expires", "the certificate of member %s for its %s ends at %s", member, formatPorts(ports), formatTime(end)).
+	return rowOf("certificate_expires").problem("the certificate of member %s for its %s ends at %s", member, formatPorts(ports), formatTime(end)).
 		ofMember(member).
 		run("Renew it, and copy the files to the member", renewCommand(member))
 }
@@ -180,7 +181,7 @@ func CertificateExpires(member string, ports []string, end time.Time) Problem {
 // CAExpires describes a trusted CA that expires soon. The CA is shared by all members, so the
 // message contains no member id.
 func CAExpires(ports []string, end time.Time) Problem {
-	return notice("ca_expires", "the CA for the %s of the members ends at %s", formatPorts(ports), formatTime(end)).
+	return rowOf("ca_expires").problem("the CA for the %s of the members ends at %s", formatPorts(ports), formatTime(end)).
 		run("Create a new CA, and have all members trust both before you change to it", "metactl cert create-ca --dir new")
 }
 

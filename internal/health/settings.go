@@ -81,7 +81,7 @@ func (all MemberSettings) Notices() (notices []Problem) {
 // SettingsDiffer describes members with different security settings.
 func SettingsDiffer(all MemberSettings) Problem {
 	var differences []string
-	p := notice("settings_differ", "the security settings of the members differ: ").
+	p := rowOf("settings_differ").problem("the security settings of the members differ: ").
 		suchAs(subjects(subjectMember, slices.Sorted(maps.Keys(all)))...).
 		run("Give all members the same files and flags. After a change of its flags, restart a member", cmdRestartMember)
 	for _, s := range all.Differences() {
@@ -102,7 +102,7 @@ func SettingsDiffer(all MemberSettings) Problem {
 // PeerIdentityUnchecked describes members whose raft port accepts any certificate signed by their
 // CA as a peer.
 func PeerIdentityUnchecked(ids []string) Problem {
-	return notice("peer_identity_unchecked",
+	return rowOf("peer_identity_unchecked").problem(
 		"the raft port of %s accepts any certificate of its CA as a member, so other workloads of that CA can read and change everything",
 		strings.Join(ids, ", ")).
 		suchAs(subjects(subjectMember, ids)...).

@@ -18,7 +18,7 @@ var kindOfCause = map[nodehealth.Cause]string{
 // CannotServe describes a datanode or a replica that can't serve although heartbeats arrive. others
 // have the same cause. isLastCopy is true for a replica without an in-sync peer.
 func CannotServe(f nodehealth.Finding, others []nodehealth.Finding, isLastCopy bool) Problem {
-	p := degraded(kindOfCause[f.Cause], "%s", f).Since(f.Since).suchAs(nodeSubject(f.Node))
+	p := rowOf(kindOfCause[f.Cause]).problem("%s", f).Since(f.Since).suchAs(nodeSubject(f.Node))
 	if f.Replica != 0 {
 		p = p.suchAs(regionSubject(f.Region))
 	}
@@ -75,7 +75,7 @@ func LinksFail(links []nodehealth.Link) Problem {
 	for _, l := range links[:min(len(links), maxSubjects)] {
 		texts = append(texts, fmt.Sprintf("%s can't reach node %d", l.From, l.To))
 	}
-	return notice("failed_node_link", "%s", joinTruncated(texts)).
+	return rowOf("failed_node_link").problem("%s", joinTruncated(texts)).
 		suchAs(nodeSubject(links[0].From.Node), nodeSubject(links[0].To)).
 		run("Look at the network between them, then wait", cmdAwaitElection)
 }
@@ -87,7 +87,7 @@ func RequestsFail(n uint64, r nodehealth.FailingRegion) Problem {
 	if n > 1 {
 		text += ". Also affected: " + plural.Count(n-1, "more region")
 	}
-	return degraded("failing_requests", "%s", text).
+	return rowOf("failing_requests").problem("%s", text).
 		Since(r.Since).
 		suchAs(regionSubject(r.Region), nodeSubject(r.Node), subject{subjectFrontend, r.Frontend}).
 		run("If no other problem explains it, look at the network between them and at their logs. Then wait", cmdAwaitElection).
@@ -110,7 +110,7 @@ func RequestCrashesNodes(requests []nodehealth.CrashingRequest) Problem {
 	if len(others) > 0 {
 		text += ". The same holds for region " + joinTruncated(others)
 	}
-	return notice("crashing_request", "%s", text).
+	return rowOf("crashing_request").problem("%s", text).
 		suchAs(regionSubject(first.Region), subject{subjectFrontend, first.Frontend}).
 		suchAs(slices.Concat(subjects(subjectRegion, others), subjects(subjectNode, nodes))...).
 		inspect("Don't drain these nodes. Look at their logs, and stop the clients of the region's table", "metactl region get "+first.Region.String()).

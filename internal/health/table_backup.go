@@ -32,7 +32,7 @@ func TableBackupsStopped(tables uint64, first TableBackups) Problem {
 		description += ". The last attempt failed: " + first.Error
 	}
 	location := shell.Quote(cmp.Or(first.Location, "LOCATION"))
-	return notice("table_backup_overdue", "%s", description).
+	return rowOf("table_backup_overdue").problem("%s", description).
 		suchAs(subject{subjectTable, name}).
 		run("Check the job that makes the backups. To make one now", "metactl table backup "+shell.Arg(name, "--to "+location)).
 		inspect("If the table needs no more backups", "metactl table backups forget "+shell.Arg(name))

@@ -14,7 +14,7 @@ func LimitNotEnforced(node metasrv.NodeID, table metasrv.TableName, otherNodeCou
 	if otherNodeCount > 0 {
 		text += ". Limits have no effect on " + plural.Count(uint64(otherNodeCount), "more node")
 	}
-	return notice("limit_not_enforced", "%s", text).
+	return rowOf("limit_not_enforced").problem("%s", text).
 		suchAs(nodeSubject(node)).
 		drain("Upgrade the datanode, or move its replicas away", node)
 }
