@@ -52,9 +52,9 @@ func frontendCauses(statuses []heartbeat.NodeStatus) []health.Problem {
 }
 
 // memberRoles returns the id of each member, and whether it votes.
-func (m *Monitor) memberRoles() []health.Member {
+func (s *snapshot) memberRoles() []health.Member {
 	var members []health.Member
-	for _, other := range m.member.Members() {
+	for _, other := range s.members {
 		members = append(members, health.Member{ID: other.Record.GetId(), Voter: other.Voter})
 	}
 	return members

@@ -50,11 +50,12 @@ func (m *Monitor) WatchProblems(ctx context.Context) {
 func (m *Monitor) checkProblems(ctx context.Context, now time.Time) {
 	ctx, cancel := context.WithTimeout(ctx, healthEvaluationTimeout)
 	defer cancel()
-	t, status := m.member.Term(), m.Status(ctx)
+	t := m.member.Term()
+	status, s := m.status(ctx)
 	switch leader := status.GetLeader(); {
 	case leader == nil:
 		known := cmp.Or(m.leaderless.Load(), &recorder.Leaderless{Since: now})
-		silent := slices.AppendSeq(slices.Clone(known.Silent), maps.Keys(m.member.PeerStatus().SilentSince))
+		silent := slices.AppendSeq(slices.Clone(known.Silent), maps.Keys(s.peers.SilentSince))
 		slices.Sort(silent)
 		m.leaderless.Store(&recorder.Leaderless{Since: known.Since, Silent: slices.Compact(silent)})
 	case leader.GetId() != m.member.ID() || status.GetLeaderReady():
@@ -70,7 +71,7 @@ func (m *Monitor) checkProblems(ctx context.Context, now time.Time) {
 		return // the health status reports a lasting error
 	}
 	if stats.GetUnknownNodes() == 0 || now.After(t.Tracker.FirstReportDeadline()) { // or problems may be false alarms
-		cluster := m.leaderCluster(status)
+		cluster := s.leaderCluster(status)
 		cluster.Stats = stats
 		found := health.Evaluate(*cluster)
 		t.Events.SetProblems(health.ToProtos(slices.Concat(found.Causes, found.Details)))

@@ -14,7 +14,6 @@ import (
 	"github.com/metasrv/metasrv/internal/health"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
 )
@@ -77,20 +76,19 @@ func (m *Monitor) RecordClusterMismatch(beat *metasrvpb.HeartbeatRequest) {
 }
 
 // foreignNodeProblems returns a problem if any member has refused datanodes of another cluster.
-func (m *Monitor) foreignNodeProblems(view state.View, members []raftfsm.Member, own []heartbeat.NodeStatus) []health.Problem {
-	now := time.Now()
-	reported := m.foreign.recent(now)
-	for _, other := range members {
+func foreignNodeProblems(s *snapshot) []health.Problem {
+	reported := slices.Clone(s.foreignNodes)
+	for _, other := range s.members {
 		reported = append(reported, other.Report.GetForeignNodes()...)
 	}
 	if len(reported) == 0 {
 		return nil
 	}
-	nodes := mergeForeignNodes(reported, own, now)
+	nodes := mergeForeignNodes(reported, s.nodes, s.now)
 	if len(nodes) == 0 {
 		return nil
 	}
-	return []health.Problem{health.DatanodesOfOtherCluster(m.member.Status().ClusterID, nodes, hasTables(view))}
+	return []health.Problem{health.DatanodesOfOtherCluster(s.status.ClusterID, nodes, hasTables(s.view))}
 }
 
 // mergeForeignNodes returns each reported datanode once, with its latest address, sorted by cluster

@@ -79,7 +79,8 @@ func (h *healthCache) evaluate() (*healthStatus, error) {
 	if err != nil {
 		return nil, err
 	}
-	cluster := h.monitor.leaderCluster(h.monitor.Status(ctx))
+	own, s := h.monitor.status(ctx)
+	cluster := s.leaderCluster(own)
 	cluster.Stats = stats.totals
 	if !cluster.Leader.GetLeaderReady() { // the term has just ended
 		return nil, h.monitor.member.NotLeaderError()
@@ -92,12 +93,12 @@ func (h *healthCache) evaluate() (*healthStatus, error) {
 
 // leaderCluster collects the leader's view of all members as input for health.Evaluate. It leaves
 // Stats unset.
-func (m *Monitor) leaderCluster(own *metasrvpb.StatusResponse) *health.Cluster {
-	c := &health.Cluster{Leader: own, Pods: m.pods(), Now: time.Now()}
-	for _, other := range m.member.Members() {
+func (s *snapshot) leaderCluster(own *metasrvpb.StatusResponse) *health.Cluster {
+	c := &health.Cluster{Leader: own, Pods: s.pods(), Now: s.now}
+	for _, other := range s.members {
 		known := health.Member{ID: other.Record.GetId(), Voter: other.Voter, NonVoter: !other.Voter}
 		switch {
-		case known.ID == m.member.ID():
+		case known.ID == s.id:
 			known.Status = own
 		case health.HasLogConflict(own.GetProblems(), known.ID), other.Silent > 0 && health.HasKnownCause(own.GetProblems(), known.ID):
 		case other.Silent > 0:
@@ -117,9 +118,9 @@ func (m *Monitor) leaderCluster(own *metasrvpb.StatusResponse) *health.Cluster {
 	return c
 }
 
-func (m *Monitor) pods() health.Pods {
+func (s *snapshot) pods() health.Pods {
 	var members []*metasrvpb.Member
-	for _, other := range m.member.Members() {
+	for _, other := range s.members {
 		r := other.Record
 		members = append(members, &metasrvpb.Member{Id: r.GetId(), RaftAddr: r.GetRaftAddr(), GrpcAddr: r.GetGrpcAddr()})
 	}
@@ -129,13 +130,13 @@ func (m *Monitor) pods() health.Pods {
 // fallbackClusterHealth builds a reduced input for health.Evaluate from local information. It is
 // the fallback when the full evaluation has failed with err.
 func (m *Monitor) fallbackClusterHealth(ctx context.Context, err error) *health.Cluster {
-	own := m.Status(ctx)
+	own, s := m.status(ctx)
 	if own.GetLeaderReady() {
-		c := m.leaderCluster(own)
+		c := s.leaderCluster(own)
 		c.ProbeProblems = append(c.ProbeProblems, health.StatsUnavailable(err))
 		return c
 	}
-	c := m.followerCluster(own)
+	c := s.followerCluster(own)
 	if own.GetLeader() != nil {
 		c.ProbeProblems = append(c.ProbeProblems, health.LeaderNotReady(own.GetLeader().GetId()))
 	}
@@ -143,22 +144,22 @@ func (m *Monitor) fallbackClusterHealth(ctx context.Context, err error) *health.
 }
 
 // followerCluster returns the input for health.Evaluate on a member that is not a ready leader.
-func (m *Monitor) followerCluster(own *metasrvpb.StatusResponse) *health.Cluster {
-	c := &health.Cluster{Members: []health.Member{{ID: m.member.ID(), Status: own}}, Pods: m.pods(), Now: time.Now()}
+func (s *snapshot) followerCluster(own *metasrvpb.StatusResponse) *health.Cluster {
+	c := &health.Cluster{Members: []health.Member{{ID: s.id, Status: own}}, Pods: s.pods(), Now: s.now}
 	switch {
 	case own.GetLeader() != nil:
 	case health.IsBlockedOnlyByTLS(own):
 		c.ProbeProblems = append(c.ProbeProblems, health.TLSPreventsElection())
 	case own.GetWaitsFor() != "":
-		c.ProbeProblems = append(c.ProbeProblems, health.BootstrapPending(m.member.ID(), health.JoinWaitOf(own)))
+		c.ProbeProblems = append(c.ProbeProblems, health.BootstrapPending(s.id, health.JoinWaitOf(own)))
 	default:
-		members, silentSince := m.memberRoles(), m.member.PeerStatus().SilentSince
+		members, silentSince := s.memberRoles(), s.peers.SilentSince
 		problem := health.NoLeader()
 		if health.MajorityResponds(members, silentSince) {
 			problem = health.ElectionPending()
 		}
 		c.ProbeProblems = append(c.ProbeProblems, problem)
-		c.Causes = health.MemberCauses(m.member.ID(), members, silentSince)
+		c.Causes = health.MemberCauses(s.id, members, silentSince)
 	}
 	return c
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/metasrv/metasrv/internal/health"
 	"github.com/metasrv/metasrv/internal/heap"
 	"github.com/metasrv/metasrv/raftfsm/machine"
+	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/scheduler/control"
 )
 
@@ -22,8 +23,9 @@ const (
 )
 
 // memory returns the current size of the state, and the memory of this member.
-func (m *Monitor) memory() health.Memory {
-	view := m.member.View()
+func (m *Monitor) memory() health.Memory { return m.memoryAt(m.member.View()) }
+
+func (m *Monitor) memoryAt(view state.View) health.Memory {
 	limit, isEstimate := m.MemoryLimit()
 	return health.Memory{
 		Member:          m.member.ID(),
@@ -35,6 +37,10 @@ func (m *Monitor) memory() health.Memory {
 		CanSetQuota:     view.ClusterVersion() >= config.StateQuotaMinVersion,
 	}
 }
+
+func memoryProblems(s *snapshot) []health.Problem { return s.memory.MemberProblems() }
+
+func quotaProblems(s *snapshot) []health.Problem { return s.memory.QuotaProblems() }
 
 // WatchMemory samples the live heap until ctx is done. It logs when a problem of the memory or the
 // quota begins, so that the log of a killed member has the cause.

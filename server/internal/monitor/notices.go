@@ -2,6 +2,7 @@ package monitor
 
 import (
 	"cmp"
+	"context"
 	"maps"
 	"slices"
 	"time"
@@ -13,125 +14,145 @@ import (
 	"github.com/metasrv/metasrv/procedure"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/raftfsm/state"
-	"github.com/metasrv/metasrv/scheduler/decision"
-	"github.com/metasrv/metasrv/scheduler/observed"
-	"github.com/metasrv/metasrv/server/internal/access"
 	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
 // Notices returns warnings that don't affect the health status. The list is complete only on the
 // metasrv leader.
-func (m *Monitor) Notices(now time.Time) (notices []health.Problem) {
-	if last, overdue := m.Backups.Overdue(now); overdue {
-		notices = append(notices, health.BackupOverdue(m.Backups.Store.String(), last))
+func (m *Monitor) Notices(now time.Time) []health.Problem {
+	s := m.readStatus(now)
+	m.readCluster(context.Background(), s, m.member.Term())
+	_, own := m.ownProblems(s)
+	return allNotices(s, own)
+}
+
+func backupNotices(s *snapshot) (notices []health.Problem) {
+	if s.isBackupOverdue {
+		notices = append(notices, health.BackupOverdue(s.backupStore, s.lastBackup))
 	}
-	if t := m.member.Term(); t != nil {
-		if m.member.Status().Rehearsal {
-			notices = append(notices, health.Rehearsal())
-		} else {
-			notices = append(notices, tableBackupNotices(m.member.View(), now)...)
-		}
-		if names := t.Restore.RenamedTableNames(m.member.View()); len(names) > 0 {
-			notices = append(notices, health.TablesRenamed(names))
-		}
-		if waits := t.Restore.UnlistedStores(); len(waits) > 0 {
-			notices = append(notices, health.StoreNotListed(slices.Min(waits)))
-		}
-		notices = append(notices, limitNotices(t.Limits.Tables(now))...)
-		if tables, example := t.Purger.Blocked(); tables > 0 {
-			notices = append(notices, health.PurgesBlocked(tables, example))
-		}
-		if r := m.risks.Load(); r != nil {
-			notices = append(notices, riskNotices(r, m.member.View(), now)...)
-		}
-		nodes, _ := t.Tracker.Nodes(m.member.View(), now) // ignore the error, which ListNodes reports
-		if store := m.Certificates["client"]; store != nil && slices.ContainsFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.State != metasrvpb.NodeState_NODE_STATE_LIVE }) {
-			if refusal := store.LastRejection(); refusal != "" {
-				notices = append(notices, health.NodeTLSFailures(m.member.ID(), refusal))
-			}
-		}
-		notices = slices.Concat(notices, rollbackNotices(nodes), servingNotices(t.Tracker.Suspects(), now), zoneNotices(m.member.View(), nodes))
-		notices = slices.Concat(notices, blockedNotices(m.member.View(), t.Tracker), copyNotices(m.member.View(), t.Tracker))
-		notices = append(notices, dataVersionNotices(nodes)...)
-		notices = append(notices, refusedSenderNotices(t.Tracker.Suspects().RefusedSenders(now), m.member.Status().Incarnation)...)
-		if nodes = slices.DeleteFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.Implausible == "" }); len(nodes) > 0 {
-			notices = append(notices, health.ImplausibleNodeStats(nodes[0].ID, nodes[0].Implausible, len(nodes)-1))
-		}
-		if pace := t.Tracker.Pace(); pace.LeaderChangeTime > 0 {
-			notices = append(notices, health.LeaseTooShortForLeaderChange(pace.LeaderChangeTime, t.Settings().Lease, t.Tracker.Config().Lease, pace.Interval))
-		}
-		notices = append(notices, t.Scheduler.OverloadNotices()...)
-		if flapping := t.Scheduler.FlappingNodes(); len(flapping) > 0 {
-			notices = append(notices, health.NodesFlapping(flapping[0], len(flapping)-1))
-		}
-		if p := m.Progress.Load(); p != nil && p.LongestStall.For > procedureStallThreshold {
-			notices = append(notices, health.ProcedureStalled(p.LongestStall.ProcedureID, p.LongestStall.For).Since(p.stalledSince))
-		}
-	}
-	notices = slices.Concat(notices, m.schedulerNotices(now), switchNotices(m.member.View()), member.RenameNotices(m.member.View(), 0))
-	plan := machine.MemberPlan(m.member.View())
-	if lost, missing := missingMemberIDs(plan, m.member.Members()), m.member.Status().MissingVoters; missing > 0 && len(lost) > 0 && !plan.GetRecovered() {
-		notices = append(notices, health.MembersMissing(missing, lost, false, m.AdmitsMembers))
-	}
-	notices = slices.Concat(notices, m.memberSecuritySettings().Notices(), restoredTokenNotices(m.member.View()),
-		retentionNotices(m.member.View()), m.expiryNotices(now))
-	_, reported := m.ownProblems(m.member.Status(), now)
-	for _, other := range m.member.Members() {
-		reported = append(reported, health.ReportedNotices(other.Report.GetNotices(), other.Notices)...)
-	}
-	for _, notice := range reported {
-		if !slices.Contains(health.Texts(notices), notice.String()) { // members share a CA, so they report duplicates
-			notices = append(notices, notice)
-		}
+	if s.leads && s.status.Rehearsal {
+		notices = append(notices, health.Rehearsal())
+	} else if s.leads {
+		notices = append(notices, tableBackupNotices(s.view, s.now)...)
 	}
 	return notices
 }
 
-// switchNotices names the running repartitions with a seal that has ended without a switch.
-func switchNotices(v state.View) (notices []health.Problem) {
-	for r, err := range procedure.Running(v) { // ListProcedures reports errors
+func restoreNotices(s *snapshot) (notices []health.Problem) {
+	if len(s.renamedTables) > 0 {
+		notices = append(notices, health.TablesRenamed(s.renamedTables))
+	}
+	if len(s.unlistedStores) > 0 {
+		notices = append(notices, health.StoreNotListed(slices.Min(s.unlistedStores)))
+	}
+	return notices
+}
+
+func purgeNotices(s *snapshot) []health.Problem {
+	if s.blockedPurges == 0 {
+		return nil
+	}
+	return []health.Problem{health.PurgesBlocked(s.blockedPurges, s.purgeError)}
+}
+
+func nodeTLSNotices(s *snapshot) []health.Problem {
+	isSilent := func(n heartbeat.NodeStatus) bool { return n.State != metasrvpb.NodeState_NODE_STATE_LIVE }
+	if s.tlsRejection == "" || !slices.ContainsFunc(s.nodes, isSilent) {
+		return nil
+	}
+	return []health.Problem{health.NodeTLSFailures(s.id, s.tlsRejection)}
+}
+
+// loadNotices finds load that metasrv can't measure, keep up with, or move.
+func loadNotices(s *snapshot) (notices []health.Problem) {
+	if nodes := s.nodesWhere(func(n heartbeat.NodeStatus) bool { return n.Implausible != "" }); len(nodes) > 0 {
+		notices = append(notices, health.ImplausibleNodeStats(nodes[0].ID, nodes[0].Implausible, len(nodes)-1))
+	}
+	if s.pace.LeaderChangeTime > 0 {
+		notices = append(notices, health.LeaseTooShortForLeaderChange(s.pace.LeaderChangeTime, s.settings.Lease, s.grantedLease, s.pace.Interval))
+	}
+	notices = append(notices, s.overloads...)
+	if len(s.flappingNodes) > 0 {
+		notices = append(notices, health.NodesFlapping(s.flappingNodes[0], len(s.flappingNodes)-1))
+	}
+	if p := s.progress; p != nil && p.LongestStall.For > procedureStallThreshold {
+		notices = append(notices, health.ProcedureStalled(p.LongestStall.ProcedureID, p.LongestStall.For).Since(p.stalledSince))
+	}
+	return notices
+}
+
+// tableChangeNotices names the running repartitions with a seal that has ended without a switch,
+// and the settings that renamed tables have left behind.
+func tableChangeNotices(s *snapshot) (notices []health.Problem) {
+	for r, err := range procedure.Running(s.view) { // ListProcedures reports errors
 		if err == nil && r.GetAttempts() > 0 && (r.Step == metasrvpb.ProcedureStep_PROCEDURE_STEP_COPY || r.Step == metasrvpb.ProcedureStep_PROCEDURE_STEP_SEAL) {
 			notices = append(notices, health.SwitchRetried(r.Id, procedure.Describe(r.Spec), r.Error))
 		}
 	}
-	return notices
+	return append(notices, member.RenameNotices(s.view, 0)...)
+}
+
+func membershipNotices(s *snapshot) []health.Problem {
+	plan := machine.MemberPlan(s.view)
+	if lost := missingMemberIDs(plan, s.members); s.status.MissingVoters > 0 && len(lost) > 0 && !plan.GetRecovered() {
+		return []health.Problem{health.MembersMissing(s.status.MissingVoters, lost, false, s.admitsMembers)}
+	}
+	return nil
+}
+
+func securityNotices(s *snapshot) []health.Problem {
+	return append(s.security.Notices(), restoredTokenNotices(s.view, s.now)...)
 }
 
 // LocalNotices returns the texts of the warnings that this member reports to the metasrv leader.
-func (m *Monitor) LocalNotices(now time.Time) []string { return health.Texts(m.localNotices(now)) }
+func (m *Monitor) LocalNotices(now time.Time) []string {
+	return health.Texts(detect(m.readSetup(now), setupDetectors))
+}
 
-func (m *Monitor) localNotices(now time.Time) []health.Problem {
-	notices := CertificateNotices(m.Certificates, m.member.ID(), now)
-	if !m.serving.Load() {
-		return notices
+func setupNotices(s *snapshot) (notices []health.Problem) {
+	if s.rebuildsAtStart {
+		notices = append(notices, health.RebuildStillSet(s.id))
 	}
-	if m.RebuildsAtStart && m.member.Status().ClusterID != 0 {
-		notices = append(notices, health.RebuildStillSet(m.member.ID()))
-	}
-	if leader, reason := m.CheckForwarding(); leader != nil {
-		notices = append(notices, health.ForwardingFails(m.member.ID(), leader.GetId(), leader.GetGrpcAddr(), reason))
+	if leader := s.unreachableLeader; leader != nil {
+		notices = append(notices, health.ForwardingFails(s.id, leader.GetId(), leader.GetGrpcAddr(), s.forwardingError))
 	}
 	return notices
+}
+
+type certificateValidity struct{ cert, ca certs.Validity }
+
+func readValidities(stores map[string]*certs.Store) map[string]certificateValidity {
+	byPort := map[string]certificateValidity{}
+	for port, store := range stores {
+		cert, ca := store.Validity()
+		byPort[port] = certificateValidity{cert, ca}
+	}
+	return byPort
 }
 
 // CertificateNotices returns a warning for each member or CA certificate that expires soon. stores
 // is keyed by port name. Certificates with the same expiry time share one warning.
-func CertificateNotices(stores map[string]*certs.Store, memberID string, now time.Time) (notices []health.Problem) {
+func CertificateNotices(stores map[string]*certs.Store, memberID string, now time.Time) []health.Problem {
+	return certificateNotices(&snapshot{now: now, id: memberID, certificates: readValidities(stores)})
+}
+
+func certificateNotices(s *snapshot) (notices []health.Problem) {
 	own, cas := map[time.Time][]string{}, map[time.Time][]string{}
-	for _, port := range slices.Sorted(maps.Keys(stores)) {
-		cert, ca := stores[port].Validity()
-		if cert.ExpiresSoon(now) {
+	for _, port := range slices.Sorted(maps.Keys(s.certificates)) {
+		cert, ca := s.certificates[port].cert, s.certificates[port].ca
+		if cert.ExpiresSoon(s.now) {
 			own[cert.Until] = append(own[cert.Until], port)
 		}
-		if ca.ExpiresSoon(now) {
+		if ca.ExpiresSoon(s.now) {
 			cas[ca.Until] = append(cas[ca.Until], port)
 		}
 	}
 	for _, end := range slices.SortedFunc(maps.Keys(own), time.Time.Compare) {
-		notices = append(notices, health.CertificateExpires(memberID, own[end], end))
+		notices = append(notices, health.CertificateExpires(s.id, own[end], end))
 	}
 	for _, end := range slices.SortedFunc(maps.Keys(cas), time.Time.Compare) {
 		notices = append(notices, health.CAExpires(cas[end], end))
@@ -139,10 +160,14 @@ func CertificateNotices(stores map[string]*certs.Store, memberID string, now tim
 	return notices
 }
 
-// riskNotices formats r as warnings. The suggested remedies depend on the scheduler settings.
-func riskNotices(r *observed.Risks, view state.View, now time.Time) (notices []health.Problem) {
-	if set, err := decision.SettingsOf(view); r.OneZone > 0 && err == nil { // the scheduler loops log the error
-		c := tablePlacementFixMode(r.Table, set, now)
+// riskNotices formats the risks as warnings. The suggested remedies depend on the scheduler settings.
+func riskNotices(s *snapshot) (notices []health.Problem) {
+	r := s.risks
+	if r == nil {
+		return nil
+	}
+	if r.OneZone > 0 && s.scheduler != nil {
+		c := tablePlacementFixMode(r.Table, *s.scheduler, s.now)
 		notices = append(notices, health.RegionsInOneZone(r.OneZone, r.Region, r.Zone, r.From, r.To, c))
 	}
 	if m := r.MinInSync; m.Blocked > 0 {
@@ -161,9 +186,9 @@ func riskNotices(r *observed.Risks, view state.View, now time.Time) (notices []h
 
 // expiryNotices warns about client credentials that expire soon, across all members. It returns one
 // warning per credential kind.
-func (m *Monitor) expiryNotices(now time.Time) (notices []health.Problem) {
-	all := access.ExpiringSoon(m.Authorizer.CallerCredentials(now), now)
-	for _, other := range m.member.Members() {
+func expiryNotices(s *snapshot) (notices []health.Problem) {
+	all := slices.Clone(s.expiries)
+	for _, other := range s.members {
 		all = append(all, other.Report.GetExpiries()...)
 	}
 	slices.SortStableFunc(all, func(a, b *peerpb.Expiry) int { return cmp.Compare(a.GetExpiresMs(), b.GetExpiresMs()) })
@@ -180,7 +205,7 @@ func (m *Monitor) expiryNotices(now time.Time) (notices []health.Problem) {
 			}
 		}
 		if e.Kind != "" {
-			notices = append(notices, health.CredentialExpires(e, now))
+			notices = append(notices, health.CredentialExpires(e, s.now))
 		}
 	}
 	return notices
@@ -188,11 +213,13 @@ func (m *Monitor) expiryNotices(now time.Time) (notices []health.Problem) {
 
 // RestoredTokenNotices returns a warning if v contains tokens from a backup that no admin has
 // confirmed.
-func RestoredTokenNotices(v state.View) []string { return health.Texts(restoredTokenNotices(v)) }
-
-func restoredTokenNotices(v state.View) []health.Problem {
+func RestoredTokenNotices(v state.View) []string {
 	//purity:allow a restore only prints these notices, and stores nothing of them
-	if callers := auth.UnconfirmedTokenOwners(v, time.Now().UnixMilli()); len(callers) > 0 {
+	return health.Texts(restoredTokenNotices(v, time.Now()))
+}
+
+func restoredTokenNotices(v state.View, now time.Time) []health.Problem {
+	if callers := auth.UnconfirmedTokenOwners(v, now.UnixMilli()); len(callers) > 0 {
 		return []health.Problem{health.RestoredTokensUnconfirmed(seq.Map(callers, auth.Caller.String))}
 	}
 	return nil
@@ -200,9 +227,9 @@ func restoredTokenNotices(v state.View) []health.Problem {
 
 // memberSecuritySettings returns the reported security settings by member id. Only the metasrv
 // leader has the reports of other members.
-func (m *Monitor) memberSecuritySettings() health.MemberSettings {
+func (m *Monitor) memberSecuritySettings(members []raftfsm.Member) health.MemberSettings {
 	all := health.MemberSettings{m.member.ID(): m.Settings()}
-	for _, other := range m.member.Members() {
+	for _, other := range members {
 		if set := other.Report.GetSecurity(); set != nil {
 			all[other.Record.GetId()] = set
 		}

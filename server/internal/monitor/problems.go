@@ -14,7 +14,6 @@ import (
 	"github.com/metasrv/metasrv/server/internal/access"
 	"github.com/metasrv/metasrv/server/internal/admit"
 	"github.com/metasrv/metasrv/server/internal/hostport"
-	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/reach"
 )
 
@@ -24,59 +23,58 @@ func (m *Monitor) FillReport(r *peerpb.MemberReport) {
 	if !m.serving.Load() {
 		return
 	}
-	v := m.member.Reachability()
-	problems, notices := m.ownProblems(m.member.Status(), time.Now())
+	s := m.readMember(time.Now())
+	problems, notices := m.ownProblems(s)
 	r.Problems, r.Notices = health.ToProtos(problems), health.ToProtos(notices)
-	r.ProcessId = m.member.Status().Process
-	r.ForeignNodes = m.foreign.recent(time.Now())
-	r.Unreachable = len(v.CutOffNodes()) > 0
-	r.Security, r.Expiries = m.Settings(), access.ExpiringSoon(m.Authorizer.CallerCredentials(time.Now()), time.Now())
+	r.ProcessId = s.status.Process
+	r.ForeignNodes = m.foreign.recent(s.now)
+	r.Unreachable = len(s.cutOffNodes) > 0
+	r.Security, r.Expiries = m.Settings(), access.ExpiringSoon(m.Authorizer.CallerCredentials(s.now), s.now)
 	if store := m.Certificates["client"]; store != nil {
 		r.Certificate = store.Certificate().Raw
 	}
 	if _, leads := m.member.Leadership(); !leads {
-		r.SearchingNodeIds = v.NodesSeekingLeader(time.Now())
+		r.SearchingNodeIds = m.member.Reachability().NodesSeekingLeader(s.now)
 	}
 }
 
 // ownProblems returns the local problems and notices, with their start times.
-func (m *Monitor) ownProblems(status raftfsm.Status, now time.Time) (problems, notices []health.Problem) {
-	all := slices.Concat(m.localProblems(status), m.localNotices(now), m.memory().MemberProblems())
-	return health.SplitNotices(m.starts.own.Update(all, now))
+func (m *Monitor) ownProblems(s *snapshot) (problems, notices []health.Problem) {
+	return health.SplitNotices(m.starts.own.Update(detect(s, memberDetectors), s.now))
 }
 
-// localProblems returns the problems of this member, and of its connections to the other members.
-func (m *Monitor) localProblems(status raftfsm.Status) (problems []health.Problem) {
-	add := func(p health.Problem) { problems = append(problems, p) }
-	if status.Conflict != nil {
-		add(health.LeaderLacksCommittedEntries(m.member.ID(), status.Conflict))
+// identityProblems finds conflicting logs, and unexpected processes in the place of a member.
+func identityProblems(s *snapshot) (problems []health.Problem) {
+	if s.status.Conflict != nil {
+		problems = append(problems, health.LeaderLacksCommittedEntries(s.id, s.status.Conflict))
 	}
-	if status.Twin != "" {
-		add(health.DuplicateMember(m.member.ID(), "a second time, with the raft address "+status.Twin))
+	if s.status.Twin != "" {
+		problems = append(problems, health.DuplicateMember(s.id, "a second time, with the raft address "+s.status.Twin))
 	}
-	peers := m.member.PeerStatus()
-	for _, other := range peers.Strangers {
+	for _, other := range s.peers.Strangers {
 		if other.WaitsFor != "" {
-			add(health.MemberNotJoined(other.ID, health.JoinWait{Reason: other.WaitsFor, Command: other.Command}))
+			problems = append(problems, health.MemberNotJoined(other.ID, health.JoinWait{Reason: other.WaitsFor, Command: other.Command}))
 			continue
 		}
 		problems = append(problems, health.WrongMemberAtAddress(other.At.ID, other.At.RaftAddr, other.ID, other.Cluster))
 	}
-	problems = append(problems, m.tlsProblems(peers.TLSFailures)...)
-	if m.Authorizer.CheckAuthRequirement() != nil {
-		add(health.AuthMissing(m.member.ID()))
+	return problems
+}
+
+// clientProblems finds what keeps clients from using this member.
+func clientProblems(s *snapshot) (problems []health.Problem) {
+	if s.lacksAuth {
+		problems = append(problems, health.AuthMissing(s.id))
 	}
-	switch missing := m.member.Reachability().CutOffNodes(); {
-	case len(missing) == 0:
-	case len(reach.WithoutPseudoNodeID(missing)) == 0:
-		add(health.UnreachableFromClients(m.member.ID(), m.advertisedGRPCAddr()))
-	default:
-		add(health.UnreachableFromNodes(m.member.ID(), m.advertisedGRPCAddr(), reach.WithoutPseudoNodeID(missing)))
+	if nodes := reach.WithoutPseudoNodeID(s.cutOffNodes); len(nodes) > 0 {
+		problems = append(problems, health.UnreachableFromNodes(s.id, s.grpcAddr, nodes))
+	} else if len(s.cutOffNodes) > 0 {
+		problems = append(problems, health.UnreachableFromClients(s.id, s.grpcAddr))
 	}
-	if limit, connections := m.Conns.ExceededLimit(); limit == admit.OpenFilesLimitName {
-		add(health.OpenFileLimitReached(m.member.ID(), connections, m.Conns.Files.Limit))
-	} else if limit != "" {
-		add(health.ConnectionLimitReached(m.member.ID(), connections))
+	if s.exceededLimit == admit.OpenFilesLimitName {
+		problems = append(problems, health.OpenFileLimitReached(s.id, s.connections, s.openFiles))
+	} else if s.exceededLimit != "" {
+		problems = append(problems, health.ConnectionLimitReached(s.id, s.connections))
 	}
 	return problems
 }
@@ -91,50 +89,82 @@ func (m *Monitor) advertisedGRPCAddr() string {
 	return ""
 }
 
-// clusterProblems returns cluster-wide problems and the problems reported by other members. It must
-// be called on the metasrv leader.
-func (m *Monitor) clusterProblems(t *member.Term, status raftfsm.Status) (problems []health.Problem) {
-	members := m.member.Members()
-	for _, other := range members {
+// reportedProblems returns the problems that other members report, and their slow disks.
+func reportedProblems(s *snapshot) (problems []health.Problem) {
+	for _, other := range s.members {
 		problems = append(problems, health.FromProtos(other.Report.GetProblems())...)
 		if id := other.Record.GetId(); other.SlowWrites > 0 {
 			problems = append(problems, health.DiskSlow(id, other.SlowWrites))
 		}
 	}
-	if ids, addr := sharedLoopbackAddr(members); len(ids) > 0 {
+	return problems
+}
+
+func membershipProblems(s *snapshot) (problems []health.Problem) {
+	if ids, addr := sharedLoopbackAddr(s.members); len(ids) > 0 {
 		problems = append(problems, health.MembersOnLoopback(ids, addr))
 	}
-	view := m.member.View()
-	plan := machine.MemberPlan(view)
-	for _, other := range members {
+	plan := machine.MemberPlan(s.view)
+	for _, other := range s.members {
 		if id := other.Record.GetId(); !other.Voter && slices.Contains(plan.GetPromote(), id) {
 			problems = append(problems, health.PromotionPending(id))
 		}
 	}
-	if lost := missingMemberIDs(plan, members); status.MissingVoters > 0 && len(lost) > 0 && plan.GetRecovered() {
-		problems = append(problems, health.MembersMissing(status.MissingVoters, lost, true, m.AdmitsMembers))
+	if lost := missingMemberIDs(plan, s.members); s.status.MissingVoters > 0 && len(lost) > 0 && plan.GetRecovered() {
+		problems = append(problems, health.MembersMissing(s.status.MissingVoters, lost, true, s.admitsMembers))
 	}
-	if addr, nodes := t.Tracker.SharedAddress(view, time.Now()); addr != "" {
-		problems = append(problems, health.NodesShareAddress(nodes, addr))
+	return problems
+}
+
+func sharedAddressProblems(s *snapshot) []health.Problem {
+	if s.sharedAddr == "" {
+		return nil
 	}
-	nodes, _ := t.Tracker.Nodes(view, time.Now()) // the list of nodes reports the error
-	problems = slices.Concat(problems, servingProblems(view, t.Tracker), damageProblems(view, t), blockedProblems(view, t.Tracker),
-		schemaProblems(nodes), deletionProblems(view, t.Tracker, nodes), m.foreignNodeProblems(view, members, nodes))
-	if nodes = slices.DeleteFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.ProtocolError == "" }); len(nodes) > 0 {
+	return []health.Problem{health.NodesShareAddress(s.nodesAtAddr, s.sharedAddr)}
+}
+
+// schemaProblems returns one problem if any node can't apply a schema.
+func schemaProblems(s *snapshot) []health.Problem {
+	failing := s.nodesWhere(func(n heartbeat.NodeStatus) bool { return n.SchemaFailure.Region != 0 })
+	if len(failing) == 0 {
+		return nil
+	}
+	n := failing[0]
+	return []health.Problem{health.SchemaNotApplied(n.ID, n.SchemaFailure.Region, n.SchemaFailure.Reason, len(failing)-1)}
+}
+
+// protocolProblems finds nodes that send wrong heartbeats, or that advertise a wrong address.
+func protocolProblems(s *snapshot) (problems []health.Problem) {
+	if nodes := s.nodesWhere(func(n heartbeat.NodeStatus) bool { return n.ProtocolError != "" }); len(nodes) > 0 {
 		problems = append(problems, health.NodeBreaksProtocol(nodes[0].ID, nodes[0].ProtocolError, len(nodes)-1))
 	}
-	if all := t.Tracker.WrongAddresses(view, time.Now()); len(all) > 0 {
-		w := all[0]
-		problems = append(problems, health.WrongNodeAtAddress(w.Node, w.Addr, w.Down, w.Caller, w.Refusal, len(all)-1))
+	if len(s.wrongAddresses) > 0 {
+		w := s.wrongAddresses[0]
+		problems = append(problems, health.WrongNodeAtAddress(w.Node, w.Addr, w.Down, w.Caller, w.Refusal, len(s.wrongAddresses)-1))
 	}
-	switch pace, lease := t.Tracker.Pace(), t.Tracker.Config().Lease; {
-	case pace.Behind:
-		canExtend := view.ClusterVersion() >= config.ExtendedLeaseMinVersion
-		problems = append(problems, health.LeaderBehind(pace.Delay, pace.Interval, lease, canExtend))
-	case t.Settings().ExtendedLease > 0 && pace.Recovering:
-		problems = append(problems, health.HeartbeatsSlowedDown(pace.Interval, lease))
+	return problems
+}
+
+func paceProblems(s *snapshot) []health.Problem {
+	switch {
+	case s.pace.Behind:
+		canExtend := s.view.ClusterVersion() >= config.ExtendedLeaseMinVersion
+		return []health.Problem{health.LeaderBehind(s.pace.Delay, s.pace.Interval, s.grantedLease, canExtend)}
+	case s.settings.ExtendedLease > 0 && s.pace.Recovering:
+		return []health.Problem{health.HeartbeatsSlowedDown(s.pace.Interval, s.grantedLease)}
 	}
-	return append(problems, m.violations.Load().problems(view, time.Now())...)
+	return nil
+}
+
+// failoverProblems finds what keeps regions and groups from getting a new writer.
+func failoverProblems(s *snapshot) (problems []health.Problem) {
+	if h := s.halt; h.Kind != "" {
+		problems = append(problems, health.FailoverPaused(h.Cause, h.Advice, h.Command).Since(time.UnixMilli(h.SinceMs)))
+	}
+	for _, w := range s.leaseWaits {
+		problems = append(problems, health.FailoverAwaitsLeaseExpiry(w.Node, w.Describe(s.now)))
+	}
+	return append(problems, s.groupProblems...)
 }
 
 // missingMemberIDs returns the ids of the members that a restore or recovery dropped, and that have

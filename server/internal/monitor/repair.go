@@ -1,15 +1,14 @@
 package monitor
 
 import (
+	"maps"
 	"slices"
-	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/config"
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/internal/health"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/server/internal/member"
 )
@@ -55,35 +54,36 @@ func drainedNode(nodes []heartbeat.NodeStatus) metasrv.NodeID {
 	return 0
 }
 
-// checkDrains corrects the advice of drains and other moves that have no target, and adds a notice
-// for each such drain that runs.
-func checkDrains(t *member.Term, problems []health.Problem) []health.Problem {
-	nodes, _ := t.Tracker.Nodes(t.View(), time.Now()) // ListNodes reports the error
+// checkMoves corrects the advice of drains and other moves that have no target. It is no detector,
+// because a search for targets is too expensive until a problem has named its move.
+func checkMoves(t *member.Term, nodes []heartbeat.NodeStatus, problems []health.Problem) []health.Problem {
 	for i, p := range problems {
 		if move, ok := p.AdvisedMove(); ok && lacksTarget(t, move) {
 			problems[i] = p.WithoutTarget(drainedNode(nodes))
 		}
 	}
-	nodes = slices.DeleteFunc(nodes, func(n heartbeat.NodeStatus) bool {
-		return n.Record.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_DRAINING
-	})
-	for _, n := range nodes[:min(len(nodes), maxCheckedDrains)] {
-		if obstacle := t.Moves.DrainObstacle(n.ID); obstacle != "" {
-			problems = append(problems, health.DrainBlocked(n.ID, obstacle))
-		}
-	}
 	return problems
 }
 
+// drainNotices names the running drains that have no target.
+func drainNotices(s *snapshot) (notices []health.Problem) {
+	for _, node := range slices.Sorted(maps.Keys(s.drainObstacles)) {
+		if obstacle := s.drainObstacles[node]; obstacle != "" {
+			notices = append(notices, health.DrainBlocked(node, obstacle))
+		}
+	}
+	return notices
+}
+
 // zoneNotices warns if the loss of one zone would stop failover.
-func zoneNotices(v state.View, nodes []heartbeat.NodeStatus) []health.Problem {
+func zoneNotices(s *snapshot) []health.Problem {
 	var working control.Outage
-	for _, n := range nodes {
+	for _, n := range s.nodes {
 		if n.Role == metasrvpb.NodeRole_NODE_ROLE_DATANODE && n.Record.GetInfo().GetKeepsLeases() && n.State != metasrvpb.NodeState_NODE_STATE_DOWN {
 			working.Add(n, false)
 		}
 	}
-	settings, err := config.Of(v) // GetConfig reports the error
+	settings, err := config.Of(s.view) // GetConfig reports the error
 	if zone, count := working.CriticalZone(settings); err == nil && zone != "" {
 		return []health.Problem{health.ZoneLossStopsFailover(zone, count, working.Nodes, settings.MaxFailedPercent)}
 	}

@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"cmp"
 	"strings"
 	"time"
 
@@ -15,20 +16,17 @@ import (
 
 // schedulerNotices returns a warning if the scheduler is paused, and a warning for each policy that
 // was automatically downgraded to advise mode.
-func (m *Monitor) schedulerNotices(now time.Time) (notices []health.Problem) {
-	set, err := decision.SettingsOf(m.member.View())
-	if err != nil {
-		return nil // the scheduler loops log the error
+func schedulerNotices(s *snapshot) (notices []health.Problem) {
+	set := s.scheduler
+	if set == nil {
+		return nil
 	}
-	if set.PauseReason(now) != "" {
+	if set.PauseReason(s.now) != "" {
 		notices = append(notices, health.SchedulerPaused(set.PauseEnd(), set.Pause.Reason).Since(time.UnixMilli(set.Pause.SinceMs)))
 	}
 	for _, p := range set.Policies {
 		if p.SetBack {
-			retryAtMs := p.Retry.GetNextAtMs()
-			if t := m.member.Term(); t != nil && retryAtMs == 0 {
-				retryAtMs = t.Scheduler.RetryAtMs(p.Policy)
-			}
+			retryAtMs := cmp.Or(p.Retry.GetNextAtMs(), s.retryAtMs[p.Policy])
 			notices = append(notices, health.PolicyDowngraded(policyName(p.Policy), p.Reason, retryAtMs))
 		}
 	}

@@ -49,7 +49,7 @@ func (c securityCollector) Collect(out chan<- prometheus.Metric) {
 		return
 	}
 	differs := map[string]float64{}
-	for _, setting := range c.memberSecuritySettings().Differences() {
+	for _, setting := range c.memberSecuritySettings(c.member.Members()).Differences() {
 		differs[setting.Flag] = 1
 	}
 	for _, setting := range health.SecuritySettings() {

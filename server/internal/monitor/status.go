@@ -2,21 +2,25 @@ package monitor
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv/internal/health"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/machine"
-	"github.com/metasrv/metasrv/scheduler/observed"
-	"github.com/metasrv/metasrv/server/internal/member"
 )
 
 // Status returns the status of this member. On the metasrv leader, it includes the problems of the
 // cluster.
 func (m *Monitor) Status(ctx context.Context) *metasrvpb.StatusResponse {
-	status, now := m.member.Status(), time.Now()
+	resp, _ := m.status(ctx)
+	return resp
+}
+
+// status is like Status, and also returns the snapshot that the response is based on.
+func (m *Monitor) status(ctx context.Context) (*metasrvpb.StatusResponse, *snapshot) {
+	leaderReady := m.member.RequireLeader() == nil // first, so that the leader's view is complete
+	s := m.readStatus(time.Now())
+	status, pods := s.status, s.pods()
 	resp := &metasrvpb.StatusResponse{
 		Header:         &metasrvpb.ResponseHeader{ClusterId: status.ClusterID, Revision: status.Revision},
 		Member:         &metasrvpb.Member{Id: m.member.ID()},
@@ -26,7 +30,7 @@ func (m *Monitor) Status(ctx context.Context) *metasrvpb.StatusResponse {
 		FlushedIndex:   status.FlushedIndex,
 		ImageBytes:     status.ImageBytes,
 		UptimeMs:       uint64(time.Since(m.startedAt).Milliseconds()),
-		LeaderReady:    m.member.RequireLeader() == nil,
+		LeaderReady:    leaderReady,
 		ClusterVersion: status.ClusterVersion,
 		Split:          status.Split,
 		Quarantined:    status.Quarantined,
@@ -54,42 +58,30 @@ func (m *Monitor) Status(ctx context.Context) *metasrvpb.StatusResponse {
 			resp.Member = other
 		}
 	}
-	problems, notices := m.ownProblems(status, now)
-	resp.Problems = health.ToProtos(m.pods().Adapt(problems))
+	problems, notices := m.ownProblems(s)
+	resp.Problems = health.ToProtos(pods.Adapt(problems))
 	var details []health.Problem
 	if t := m.member.Term(); t != nil && resp.LeaderReady {
-		resp.FailoverPaused, resp.OrphanedTables = m.member.PauseReason(m.member.View()), t.Restore.OrphanedTableCount()
-		addLeaderProblems(resp, m.starts.leader.Update(m.pods().Adapt(m.leaderProblems(ctx, t, status, now)), now))
-		details = m.leaderCluster(resp).Problems()
+		m.readCluster(ctx, s, t)
+		resp.FailoverPaused, resp.OrphanedTables = s.halt.Reason, t.Restore.OrphanedTableCount()
+		found := checkMoves(t, s.nodes, leaderProblems(s, notices))
+		addLeaderProblems(resp, m.starts.leader.Update(pods.Adapt(found), s.now))
+		details = s.leaderCluster(resp).Problems()
 	} else {
-		m.starts.leader.Update(nil, now)
+		m.starts.leader.Update(nil, s.now)
 		resp.Notices = health.Texts(notices)
-		details = append(m.followerCluster(resp).Problems(), notices...)
+		details = append(s.followerCluster(resp).Problems(), notices...)
 	}
 	if status.ClaimedBy != "" {
 		details = append(details, health.ClaimedByOtherCluster(m.member.ID(), status.ClaimedBy))
 	}
 	for i, p := range details {
 		if p.Kind() == health.KindQuarantined {
-			details[i] = p.Since(time.UnixMilli(machine.QuarantineRecord(m.member.View()).GetSinceMs()))
+			details[i] = p.Since(time.UnixMilli(machine.QuarantineRecord(s.view).GetSinceMs()))
 		}
 	}
-	resp.Details = health.ToProtos(m.starts.details.Update(m.pods().Adapt(details), now))
-	return resp
-}
-
-// leaderProblems returns the problems and the notices that the metasrv leader adds to its status.
-func (m *Monitor) leaderProblems(ctx context.Context, t *member.Term, status raftfsm.Status, now time.Time) []health.Problem {
-	view := m.member.View()
-	problems := m.clusterProblems(t, status)
-	if h := t.Halt(view); h.Kind != "" {
-		problems = append(problems, health.FailoverPaused(h.Cause, h.Advice, h.Command).Since(time.UnixMilli(h.SinceMs)))
-	}
-	waits, _ := observed.LeaseWaits(ctx, view, t.Tracker, m.member.ReplicaCounter(), now) // collectStats reports the error
-	for _, w := range waits {
-		problems = append(problems, health.FailoverAwaitsLeaseExpiry(w.Node, w.Describe(now)))
-	}
-	return checkDrains(t, slices.Concat(problems, m.groupProblems(view), m.memory().QuotaProblems(), m.Notices(now)))
+	resp.Details = health.ToProtos(m.starts.details.Update(pods.Adapt(details), s.now))
+	return resp, s
 }
 
 // addLeaderProblems adds each problem to the details of resp, and to the field in which earlier

@@ -38,17 +38,14 @@ func (m *Monitor) ProbePeers(ctx context.Context, peers *peernet.TLS) {
 	}
 }
 
-// tlsProblems returns one problem for each peer with a TLS failure. It combines the given failures
-// with the latest results of ProbePeers.
-func (m *Monitor) tlsProblems(failures []raftfsm.TLSFailure) (problems []health.Problem) {
-	if probed := m.failedProbes.Load(); probed != nil {
-		failures = slices.Concat(failures, *probed)
-	}
+// tlsProblems returns one problem for each peer with a TLS failure. It combines the failures of
+// raft with the latest results of ProbePeers.
+func tlsProblems(s *snapshot) (problems []health.Problem) {
 	seen := map[string]bool{}
-	for _, f := range failures {
+	for _, f := range slices.Concat(s.peers.TLSFailures, s.failedProbes) {
 		if other := cmp.Or(f.Member.ID, f.Member.RaftAddr); !seen[other] {
 			seen[other] = true
-			problems = append(problems, health.PeerTLSFails(m.member.ID(), other, tlsFaultOf(f.Err), f.Err))
+			problems = append(problems, health.PeerTLSFails(s.id, other, tlsFaultOf(f.Err), f.Err))
 		}
 	}
 	return problems

@@ -9,7 +9,6 @@ import (
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/internal/health"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/scheduler/decision"
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
@@ -52,13 +51,13 @@ func (m *Monitor) refreshViolations(ctx context.Context, index *observed.Index, 
 	return nil
 }
 
-// problems converts v to health problems. The suggested remedies depend on the scheduler settings.
-// v may be nil.
-func (v *placementViolations) problems(view state.View, now time.Time) (problems []health.Problem) {
-	set, err := decision.SettingsOf(view)
-	if v == nil || err != nil { // the scheduler loops log the error
+// violationProblems describes the violations. The suggested remedies depend on the scheduler
+// settings.
+func violationProblems(s *snapshot) (problems []health.Problem) {
+	if s.violations == nil || s.scheduler == nil {
 		return nil
 	}
+	v, set := s.violations, *s.scheduler
 	if v.missingAbility != nil {
 		problems = append(problems, *v.missingAbility)
 	}
@@ -77,11 +76,11 @@ func (v *placementViolations) problems(view state.View, now time.Time) (problems
 	}
 	if worst != nil {
 		delete(others, worst.Rule)
-		c := tablePlacementFixMode(worst.Table, set, now)
+		c := tablePlacementFixMode(worst.Table, set, s.now)
 		problems = append(problems, health.RuleViolated(worst.Rule, worst.Regions, worst.Region, worst.Obstacle, others, c))
 	}
 	if n := len(v.overbooked); n > 0 {
-		problems = append(problems, health.NodesOverbooked(v.overbooked[0], n-1, placementFixMode(set, now), len(set.ExcludedTables) > 0))
+		problems = append(problems, health.NodesOverbooked(v.overbooked[0], n-1, placementFixMode(set, s.now), len(set.ExcludedTables) > 0))
 	}
 	return problems
 }
@@ -107,4 +106,16 @@ func placementFixMode(set decision.Settings, now time.Time) health.PlacementFixM
 		return health.PlacementFixNeedsApproval
 	}
 	return health.PlacementFixAuto
+}
+
+// missingAbilityProblem describes the datanodes that lack required abilities, or returns nil.
+func (m *Monitor) missingAbilityProblem(nodes []heartbeat.NodeStatus) (problem *health.Problem) {
+	others := 0
+	for _, n := range slices.Backward(nodes) { // the first node is named
+		if missing, replicas := m.member.ReplicaCounter().MissingAbilities(n); missing != 0 {
+			problem = new(health.NodeLacksAbilities(n.ID, missing, replicas, others))
+			others++
+		}
+	}
+	return problem
 }

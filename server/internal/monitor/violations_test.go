@@ -33,12 +33,17 @@ func TestRemediesOfViolationsFollowTheSettings(t *testing.T) {
 	risks := &observed.Risks{OneZone: 1, Zone: "eu", From: 1, To: 3}
 	want := func(command string) {
 		t.Helper()
-		p := v.problems(node.View(), time.Now())
+		settings, err := decision.SettingsOf(node.View())
+		if err != nil {
+			t.Fatal(err)
+		}
+		s := &snapshot{now: time.Now(), scheduler: &settings, violations: v, risks: risks}
+		p := violationProblems(s)
 		if len(p) != 2 || !containsAll(p[0].String(), `"a" is violated by 2 regions`, `Also violated: "b" by 3 regions`, command) ||
 			!containsAll(p[1].String(), "node 7", command, "region migrate REGION --from 7") {
 			t.Errorf("%v, want %q", p, command)
 		}
-		if n := riskNotices(risks, node.View(), time.Now()); len(n) != 1 || !containsAll(n[0].String(), "only in zone eu", command, "--from 1 --to 3") {
+		if n := riskNotices(s); len(n) != 1 || !containsAll(n[0].String(), "only in zone eu", command, "--from 1 --to 3") {
 			t.Errorf("%q, want %q", n, command)
 		}
 	}

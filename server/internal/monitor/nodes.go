@@ -1,0 +1,161 @@
+package monitor
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/health"
+	"github.com/metasrv/metasrv/internal/nodehealth"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/scheduler/observed"
+)
+
+// servingProblems returns one problem for each cause that keeps running datanodes from serving, and
+// one for the failing requests of frontends.
+func servingProblems(s *snapshot) (problems []health.Problem) {
+	byCause := map[nodehealth.Cause][]nodehealth.Finding{}
+	for _, f := range s.verdict.Findings {
+		if node, err := heartbeat.Node(s.view, f.Node); err == nil && node.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_DRAINED {
+			byCause[f.Cause] = append(byCause[f.Cause], f)
+		}
+	}
+	for _, cause := range slices.Sorted(maps.Keys(byCause)) {
+		first := byCause[cause][0]
+		problems = append(problems, health.CannotServe(first, byCause[cause][1:], isLastCopy(s, first.Party)))
+	}
+	if failing := s.failingRegions; len(failing) > 0 {
+		first := slices.Min(slices.Collect(maps.Keys(failing)))
+		problems = append(problems, health.RequestsFail(uint64(len(failing)), failing[first]))
+	}
+	return problems
+}
+
+// isLastCopy reports whether p is a replica without an in-sync peer.
+func isLastCopy(s *snapshot, p nodehealth.Party) bool {
+	region, _ := observed.New(s.view, nil, nil, s.now).Region(p.Region) // nil for a whole node
+	isPeer := func(r *storagepb.ReplicaRecord) bool { return r.GetInSync() && r.GetReplicaId() != uint64(p.Replica) }
+	return region != nil && !slices.ContainsFunc(region.GetReplicas(), isPeer)
+}
+
+// servingNotices returns the findings that have no faulty datanode.
+func servingNotices(s *snapshot) (notices []health.Problem) {
+	if len(s.crashingRequests) > 0 {
+		notices = append(notices, health.RequestCrashesNodes(s.crashingRequests))
+	}
+	if links := s.verdict.FailedLinks; len(links) > 0 {
+		notices = append(notices, health.LinksFail(links))
+	}
+	return notices
+}
+
+// maxClockOffset is how far the clock of a datanode that expires rows may differ unreported.
+const maxClockOffset = 5 * time.Minute
+
+// deletionProblems returns one problem for each kind of trouble that datanodes have with deleting.
+func deletionProblems(s *snapshot) (problems []health.Problem) {
+	byKind := map[string][]health.Problem{}
+	add := func(p health.Problem) { byKind[p.Kind()] = append(byKind[p.Kind()], p) }
+	for _, n := range s.nodes {
+		if c := s.keptCopies[n.ID]; c.Region != 0 && router.IsNewerThanRestore(s.view, c.Report) {
+			add(health.NewerThanRestore(n.ID, c.Region))
+		} else if c.Region != 0 {
+			add(health.LastCopyKept(n.ID, c.Region, c.Successor))
+		}
+		if n.State == metasrvpb.NodeState_NODE_STATE_DOWN {
+			continue
+		}
+		if n.Stat.GetDiskFull() && n.Record.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_DRAINED {
+			add(health.NodeDiskFull(n.ID))
+		}
+		if n.ClockOffset.Abs() > maxClockOffset && slices.Contains(n.Record.GetInfo().GetAbilities(), metasrvpb.Ability_ABILITY_TTL) {
+			add(health.ClockOffset(n.ID, n.ClockOffset))
+		}
+		if reason := n.Stat.GetExpiryError(); reason != "" {
+			add(health.ExpiryFails(n.ID, reason))
+		}
+	}
+	for _, kind := range slices.Sorted(maps.Keys(byKind)) {
+		problems = append(problems, byKind[kind][0].OnMoreNodes(len(byKind[kind])-1))
+	}
+	return problems
+}
+
+// rollbackNotices returns a notice if datanodes have rollback folders.
+func rollbackNotices(s *snapshot) []health.Problem {
+	var ids []string
+	var total uint64
+	for _, n := range s.nodes {
+		if folders := n.Stat.GetRollbacks(); folders > 0 {
+			ids, total = append(ids, n.ID.String()), total+uint64(folders)
+		}
+	}
+	if total == 0 {
+		return nil
+	}
+	return []health.Problem{health.RollbackFoldersExist(ids, total)}
+}
+
+// storeVersionCauses returns one cause if the regions of a shared store wait for a datanode
+// that supports their data version.
+func storeVersionCauses(c *observed.Cluster, nodes []heartbeat.NodeStatus, counts observed.Counts) []health.Problem {
+	for _, n := range nodes {
+		store := heartbeat.CohortOf(n.Record.GetInfo()).Store
+		if !n.LacksDataVersion || n.State != metasrvpb.NodeState_NODE_STATE_LIVE || c.MissingDataVersion(store) == 0 {
+			continue
+		}
+		ownsRegions := func(owner heartbeat.NodeStatus) bool {
+			return owner.Record.GetInfo().GetSharedStoreId() == uint64(store) && counts[uint64(owner.ID)].Replicas > 0
+		}
+		if slices.ContainsFunc(nodes, ownsRegions) {
+			return []health.Problem{health.StoreLacksDataVersion(store, n.ID, n.CohortVersion)}
+		}
+	}
+	return nil
+}
+
+// dataVersionNotices returns one notice if any live datanode lacks the data version of its cohort.
+// Drained nodes don't count, because they get no replicas anyway.
+func dataVersionNotices(s *snapshot) []health.Problem {
+	lacking := s.nodesWhere(func(n heartbeat.NodeStatus) bool {
+		return n.LacksDataVersion && n.State == metasrvpb.NodeState_NODE_STATE_LIVE && n.Record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED
+	})
+	if len(lacking) == 0 {
+		return nil
+	}
+	first := lacking[0]
+	cohort := heartbeat.CohortOf(first.Record.GetInfo())
+	var build string
+	if i := slices.IndexFunc(s.nodes, func(n heartbeat.NodeStatus) bool {
+		info := n.Record.GetInfo()
+		isOtherBuild := info.GetBuild() != "" && info.GetBuild() != first.Record.GetInfo().GetBuild()
+		return n.DataVersions.Contains(first.CohortVersion) && isOtherBuild && heartbeat.CohortOf(info) == cohort
+	}); i >= 0 {
+		build = s.nodes[i].Record.GetInfo().GetBuild()
+	}
+	return []health.Problem{health.NodeLacksDataVersion(first.ID, first.DataVersions, first.CohortVersion, build, len(lacking)-1)}
+}
+
+// refusedSenderNotices returns a notice if datanodes refuse senders of another incarnation than
+// this one. After a real restore, the first report of a datanode may still name its senders.
+func refusedSenderNotices(s *snapshot) []health.Problem {
+	nodes := map[metasrv.NodeID]bool{}
+	senders := map[string]bool{}
+	for node, stamps := range s.refusedSenders {
+		for _, stamp := range stamps {
+			if stamp.GetIncarnation() == 0 || stamp.GetIncarnation() != s.status.Incarnation {
+				nodes[node] = true
+				senders[stamp.GetSender()] = true
+			}
+		}
+	}
+	if len(nodes) == 0 {
+		return nil
+	}
+	delete(senders, "")
+	return []health.Problem{health.OtherIncarnationCalls(slices.Sorted(maps.Keys(nodes)), slices.Sorted(maps.Keys(senders)))}
+}
