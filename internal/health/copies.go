@@ -5,7 +5,6 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/internal/nodehealth"
-	"github.com/metasrv/metasrv/internal/plural"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -57,9 +56,4 @@ func EngineWasReplaced(node metasrv.NodeID, why string, others int) Problem {
 		drain("If it is failing, move the replicas away", node)
 }
 
-func alsoOtherNodes(count int) string {
-	if count == 0 {
-		return ""
-	}
-	return ". That also holds for " + plural.Count(uint64(count), "other node")
-}
+func alsoOtherNodes(count int) string { return countOthers("That also holds for", count, "other node") }

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/plural"
 )
 
 // Damage is a replica whose datanode can't read or trust its data.
@@ -30,6 +31,14 @@ func alsoAffected[T any](others []T, name func(T) string) string {
 		names = append(names, fmt.Sprintf("and %d more", len(others)-maxOthers))
 	}
 	return ". Also affected: " + strings.Join(names, ", ")
+}
+
+// countOthers returns a further sentence, such as ". Also affected: 2 more nodes", or "" for none.
+func countOthers(lead string, count int, noun string) string {
+	if count <= 0 {
+		return ""
+	}
+	return ". " + lead + " " + plural.Count(uint64(count), noun)
 }
 
 // withList adds the step that lists the affected regions, if alsoAffected omits some.

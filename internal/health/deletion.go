@@ -12,9 +12,7 @@ import (
 
 // OnMoreNodes returns p with the number of other nodes that have the same kind of problem.
 func (p Problem) OnMoreNodes(count int) Problem {
-	if count > 0 {
-		p.description += ". Also affected: " + plural.Count(uint64(count), "more node")
-	}
+	p.description += countOthers("Also affected:", count, "more node")
 	return p
 }
 

@@ -66,8 +66,8 @@ func TestInvalidLinesOfTheTableAreRefused(t *testing.T) {
 // Each name that the package passes to rowOf has a row, and only a row gives a problem its kind
 // and its severity.
 func TestNamesOfKindsHaveRows(t *testing.T) {
-	// encoding.go reads the problems of other members, and start_times.go needs only keys.
-	mayBypassRows := []string{"kinds.go", "encoding.go", "start_times.go"}
+	// encoding.go and legacy.go read what other members send, and start_times.go needs only keys.
+	mayBypassRows := []string{"kinds.go", "encoding.go", "legacy.go", "start_times.go"}
 	files := sourceFiles(t)
 	constants := constantsOfKinds(files)
 	for constant, name := range constants {

@@ -38,7 +38,7 @@ func detailsOf(s *metasrvpb.StatusResponse) (problems []Problem) {
 		return FromProtos(s.GetDetails())
 	}
 	if reason := s.GetFailoverPaused(); reason != "" {
-		problems = append(problems, rowOf(KindFailoverPaused).problem("").withText(msgFailoverPaused+reason))
+		problems = append(problems, Problem{kind: KindFailoverPaused, severity: severityDegraded, text: msgFailoverPaused + reason})
 	}
 	for _, wait := range s.GetLeaseWaits() {
 		problems = append(problems, FailoverAwaitsLeaseExpiry(0, wait))
@@ -60,15 +60,7 @@ func ReportedNotices(details []*metasrvpb.Problem, texts []string) (notices []Pr
 		return FromProtos(details)
 	}
 	for _, text := range texts {
-		p := rowOf("unknown").problem("").withText(text)
-		p.instance = text
-		notices = append(notices, p)
+		notices = append(notices, Problem{kind: "unknown", severity: severityNotice, instance: text, text: text})
 	}
 	return notices
-}
-
-// withText returns p with the whole message that a member has sent.
-func (p Problem) withText(text string) Problem {
-	p.text = text
-	return p
 }

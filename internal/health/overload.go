@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/internal/plural"
 	"github.com/metasrv/metasrv/internal/shell"
 )
 
@@ -80,9 +79,7 @@ func (o Overload) neededNode() string {
 // overloaded datanodes that have no problem of their own.
 func NodeOverloaded(o Overload, unlisted int) Problem {
 	because := func(cause string) Problem {
-		if unlisted > 0 {
-			cause += ". Also overloaded: " + plural.Count(uint64(unlisted), "more node")
-		}
+		cause += countOthers("Also overloaded:", unlisted, "more node")
 		return rowOf("overloaded_node").problem("node %d stays overloaded, at %.0f %%: %s", o.Node, 100*o.Utilisation, cause).about(nodeSubject(o.Node))
 	}
 	watch := fmt.Sprintf("metactl top --node %d", o.Node)

@@ -71,9 +71,7 @@ func RuleViolated(rule string, n uint64, region metasrv.RegionID, obstacle strin
 // excluded from moves.
 func NodesOverbooked(node metasrv.NodeID, otherNodeCount int, c PlacementFixMode, someExcluded bool) Problem {
 	text := fmt.Sprintf("tables reserve more throughput on node %d than it can serve", node)
-	if otherNodeCount > 0 {
-		text += ". The same holds for " + plural.Count(uint64(otherNodeCount), "more node")
-	}
+	text += countOthers("The same holds for", otherNodeCount, "more node")
 	p := rowOf(KindOverbookedNode).problem("%s", text).suchAs(nodeSubject(node)).withPlacementFix(c)
 	if someExcluded {
 		p = p.run("Excluded tables stay. To let one move", "metactl scheduler include TABLE")

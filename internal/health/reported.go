@@ -246,9 +246,7 @@ func PromotionPending(id string) Problem {
 // of other nodes with mistakes.
 func NodeBreaksProtocol(node metasrv.NodeID, mistake string, otherNodeCount int) Problem {
 	text := fmt.Sprintf("node %d breaks the heartbeat protocol: %s", node, mistake)
-	if otherNodeCount > 0 {
-		text += fmt.Sprintf(". Also affected: %s", plural.Count(uint64(otherNodeCount), "more node"))
-	}
+	text += countOthers("Also affected:", otherNodeCount, "more node")
 	return rowOf("node_protocol_error").problem("%s", text).
 		suchAs(nodeSubject(node)).
 		run("Fix the datanode; see docs/datanode-protocol.md. Test it with", "metactl check datanode -- COMMAND")
@@ -266,9 +264,7 @@ func NodesShareAddress(nodes []metasrv.NodeID, addr string) Problem {
 // of other affected datanodes.
 func WrongNodeAtAddress(node metasrv.NodeID, addr string, down bool, caller metasrv.NodeID, refusal string, otherNodeCount int) Problem {
 	text := fmt.Sprintf("another node responds at %s, the address of datanode %d. So requests for that datanode fail. Node %d was told: %s", addr, node, caller, refusal)
-	if otherNodeCount > 0 {
-		text += fmt.Sprintf(". The same holds for %s", plural.Count(uint64(otherNodeCount), "more datanode"))
-	}
+	text += countOthers("The same holds for", otherNodeCount, "more datanode")
 	if down {
 		return rowOf(KindWrongNodeAddress).problem("%s", text).
 			suchAs(nodeSubject(node)).
@@ -284,9 +280,7 @@ func WrongNodeAtAddress(node metasrv.NodeID, addr string, down bool, caller meta
 // value. otherNodeCount is the number of other affected nodes.
 func ImplausibleNodeStats(node metasrv.NodeID, example string, otherNodeCount int) Problem {
 	text := fmt.Sprintf("node %d keeps reporting implausible stats, such as %s", node, example)
-	if otherNodeCount > 0 {
-		text += fmt.Sprintf(". The same holds for %s", plural.Count(uint64(otherNodeCount), "more node"))
-	}
+	text += countOthers("The same holds for", otherNodeCount, "more node")
 	return rowOf("implausible_stats").problem("%s", text).
 		suchAs(nodeSubject(node)).
 		inspect("They are dropped. Look at its counters and its stated capacity", fmt.Sprintf("metactl node get %d", node)).

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/internal/plural"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -40,9 +39,7 @@ func PolicyDowngraded(policy, reason string, retryAtMs int64) Problem {
 // datanodes.
 func NodesFlapping(node metasrv.NodeID, otherNodeCount int) Problem {
 	text := fmt.Sprintf("node %d has come back several times in a row, so no policy moves its regions or gives it region leaders", node)
-	if otherNodeCount > 0 {
-		text += ". The same holds for " + plural.Count(uint64(otherNodeCount), "more node")
-	}
+	text += countOthers("The same holds for", otherNodeCount, "more node")
 	return rowOf("flapping_node").problem("%s", text).
 		suchAs(nodeSubject(node)).
 		drain("This ends when it has stayed for 2 to 32 minutes. Look for the cause in its log. If it goes on, move its replicas away", node)
