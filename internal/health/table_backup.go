@@ -22,8 +22,7 @@ type TableBackups struct {
 	Error string
 }
 
-// TableBackupsStopped describes tables without a backup for twice their usual interval. first is
-// one of these tables.
+// TableBackupsStopped describes tables whose backups are overdue. first is one of them.
 func TableBackupsStopped(tables uint64, first TableBackups) Problem {
 	name := first.Table.String()
 	description := fmt.Sprintf("the backups of %s have stopped: %s had one every %s until %s",
