@@ -59,7 +59,7 @@ func RuleViolated(rule string, n uint64, region metasrv.RegionID, obstacle strin
 	if len(otherRules) > 0 {
 		text += ". Also violated: " + strings.Join(otherRules, ", ")
 	}
-	p := rowOf(KindViolatedRule).problem("%s", text).suchAs(subject{subjectRule, rule}, regionSubject(region))
+	p := rowOf("violated_rule").problem("%s", text).suchAs(subject{subjectRule, rule}, regionSubject(region))
 	if obstacle != "" {
 		return p.run("Start datanodes that fit the rule, or remove it", "metactl scheduler rule remove "+shell.Arg(rule))
 	}
@@ -71,7 +71,7 @@ func RuleViolated(rule string, n uint64, region metasrv.RegionID, obstacle strin
 func NodesOverbooked(node metasrv.NodeID, otherNodeCount int, c PlacementFixMode, someExcluded bool) Problem {
 	text := fmt.Sprintf("tables reserve more throughput on node %d than it can serve", node)
 	text += countOthers("The same holds for", otherNodeCount, "more node")
-	p := rowOf(KindOverbookedNode).problem("%s", text).suchAs(nodeSubject(node)).withPlacementFix(c)
+	p := rowOf("overbooked_node").problem("%s", text).suchAs(nodeSubject(node)).withPlacementFix(c)
 	if someExcluded {
 		p = p.run("Excluded tables stay. To let one move", "metactl scheduler include TABLE")
 	}

@@ -14,20 +14,12 @@ import (
 
 // Names of kinds that members report in their status, and that other code looks for.
 const (
-	KindLostEntries        = "lost_entries"
-	KindDuplicateMember    = "copied_member"
-	KindWrongAddress       = "wrong_address"
-	KindUnreachable        = "unreachable_member"
-	KindTooManyConnections = "too_many_connections"
-	KindSlowDisk           = "slow_disk"
-	KindLoopbackAddress    = "loopback_address"
-	KindMissingMembers     = "missing_members"
-	KindPromotionPending   = "promotion_due"
-	KindViolatedRule       = "violated_rule"
-	KindOverbookedNode     = "overbooked_node"
-	KindWrongNodeAddress   = "wrong_node_address"
-	KindPeerTLS            = "peer_tls"
-	KindAuthMissing        = "auth_missing"
+	KindLostEntries      = "lost_entries"
+	KindWrongAddress     = "wrong_address"
+	KindSlowDisk         = "slow_disk"
+	KindPromotionPending = "promotion_due"
+	KindPeerTLS          = "peer_tls"
+	KindAuthMissing      = "auth_missing"
 )
 
 // ReportedProblems returns the problems in the status responses of all members, without duplicates.
@@ -78,7 +70,7 @@ func LeaderLacksCommittedEntries(id string, conflict error) Problem {
 
 // DuplicateMember describes two processes of one member. location says where they run.
 func DuplicateMember(id, location string) Problem {
-	return rowOf(KindDuplicateMember).problem("member %s runs %s. The two processes have copies of one data folder, and accept different writes", id, location).
+	return rowOf("copied_member").problem("member %s runs %s. The two processes have copies of one data folder, and accept different writes", id, location).
 		ofMember(id).
 		inspect("Save the state of each", "metactl snapshot save FILE --endpoints HOST:PORT").
 		run("Then stop the one that the nodes should not use, on its machine", cmdDisableMember)
@@ -86,7 +78,7 @@ func DuplicateMember(id, location string) Problem {
 
 // UnreachableFromNodes describes a member whose client port the given nodes can't reach.
 func UnreachableFromNodes(id, addr string, nodes []uint64) Problem {
-	return rowOf(KindUnreachable).problem("%s, such as node %d, could reach other members, but not member %s at %s",
+	return rowOf("unreachable_member").problem("%s, such as node %d, could reach other members, but not member %s at %s",
 		plural.Count(uint64(len(nodes)), "node"), nodes[0], id, addr).
 		ofMember(id).
 		suchAs(nodeSubject(nodes[0])).
@@ -96,7 +88,7 @@ func UnreachableFromNodes(id, addr string, nodes []uint64) Problem {
 
 // UnreachableFromClients is like UnreachableFromNodes, for clients that are not nodes.
 func UnreachableFromClients(id, addr string) Problem {
-	return rowOf(KindUnreachable).problem("clients could reach other members, but not member %s at %s", id, addr).
+	return rowOf("unreachable_member").problem("clients could reach other members, but not member %s at %s", id, addr).
 		ofMember(id).
 		inspect("Look at the firewalls and proxies before that address, and test it from the machine of a client", statusCommand(addr)).
 		run("If this stays after the repair, let the clients try again", "metactl member transfer-leader "+shell.Arg(id))
@@ -135,7 +127,7 @@ func WrongMemberAtAddress(id, addr, other string, cluster uint64) Problem {
 
 // OpenFileLimitReached describes a member that refuses clients because of the limit of open files.
 func OpenFileLimitReached(id string, connections, files int) Problem {
-	return rowOf(KindTooManyConnections).problem("member %s refuses clients: it has the %d connections that its limit of %d open files allows",
+	return rowOf("too_many_connections").problem("member %s refuses clients: it has the %d connections that its limit of %d open files allows",
 		id, connections, files).
 		ofMember(id).
 		run("Close unused clients, or raise LimitNOFILE or ulimit -n, and restart it on its machine", cmdRestartMember)
@@ -143,7 +135,7 @@ func OpenFileLimitReached(id string, connections, files int) Problem {
 
 // ConnectionLimitReached describes a member that refuses clients because of --max-connections.
 func ConnectionLimitReached(id string, connections int) Problem {
-	return rowOf(KindTooManyConnections).problem("member %s refuses clients: it has the %d connections that max-connections allows", id, connections).
+	return rowOf("too_many_connections").problem("member %s refuses clients: it has the %d connections that max-connections allows", id, connections).
 		ofMember(id).
 		run("Close unused clients, or raise max-connections in its configuration, and reload it on its machine", cmdReloadMember)
 }
@@ -202,7 +194,7 @@ const overloadRemedy = "If it lasts, give the members more CPU and check the net
 
 // MembersOnLoopback describes members that all advertise the same loopback address to clients.
 func MembersOnLoopback(ids []string, addr string) Problem {
-	return rowOf(KindLoopbackAddress).problem("the members %s all tell clients the address %s, so clients can't follow redirects to them",
+	return rowOf("loopback_address").problem("the members %s all tell clients the address %s, so clients can't follow redirects to them",
 		strings.Join(ids, ", "), addr).
 		suchAs(subjects(subjectMember, ids)...).
 		run("Set grpc-addr of each to an address of its machine, and restart one at a time", cmdRestartMember)
@@ -221,7 +213,7 @@ func MembersMissing(missing int, lost []string, recovered, auto bool) Problem {
 		add = step{"New members join by themselves. Start them with empty folders, each on its machine", cmdStartMember}
 	}
 	n := uint64(missing)
-	return rowOf(KindMissingMembers).problem("%s %s missing since the %s, in which the cluster lost %s",
+	return rowOf("missing_members").problem("%s %s missing since the %s, in which the cluster lost %s",
 		plural.Count(n, "member"), isOrAre(n), event, strings.Join(lost, ", ")).
 		severityIf(recovered, severityDegraded).
 		suchAs(subjects(subjectMember, lost)...).
@@ -259,11 +251,11 @@ func WrongNodeAtAddress(node metasrv.NodeID, addr string, down bool, caller meta
 	text := fmt.Sprintf("another node responds at %s, the address of datanode %d. So requests for that datanode fail. Node %d was told: %s", addr, node, caller, refusal)
 	text += countOthers("The same holds for", otherNodeCount, "more datanode")
 	if down {
-		return rowOf(KindWrongNodeAddress).problem("%s", text).
+		return rowOf("wrong_node_address").problem("%s", text).
 			suchAs(nodeSubject(node)).
 			run(fmt.Sprintf("Start node %d again, at a free address. If it is gone for good", node), fmt.Sprintf("metactl node remove %d --force", node))
 	}
-	return rowOf(KindWrongNodeAddress).problem("%s", text).
+	return rowOf("wrong_node_address").problem("%s", text).
 		suchAs(nodeSubject(node)).
 		advise("If DNS is out of date, correct it").
 		run(fmt.Sprintf("Otherwise restart node %d with the address at which other nodes reach it. Then wait", node), cmdAwaitElection)

@@ -83,14 +83,14 @@ func (c *cluster) violations(v state.View) map[violation]bool {
 		for _, rule := range t.rules {
 			for _, region := range t.Route.GetRegions() {
 				if c.violates(v, region, rule, t.rules) {
-					found[violation{fmt.Sprintf("region %d violates %v", region.GetRegionId(), rule), health.KindViolatedRule, fmt.Sprintf("%q", rule.GetName())}] = true
+					found[violation{fmt.Sprintf("region %d violates %v", region.GetRegionId(), rule), "violated_rule", fmt.Sprintf("%q", rule.GetName())}] = true
 				}
 			}
 		}
 	}
 	for _, id := range c.candidates(nil, v) {
 		if c.node(id).isOverbooked(p.placed[id], p.placed[id]) {
-			found[violation{fmt.Sprintf("node %d is overbooked", id), health.KindOverbookedNode, ""}] = true
+			found[violation{fmt.Sprintf("node %d is overbooked", id), "overbooked_node", ""}] = true
 		}
 	}
 	return found

@@ -143,7 +143,7 @@ func foreignDatanode(c *cluster) expectedProblem {
 	clienttest.StartDatanode(c.t, cl, 1)
 	dead.Stop()
 	stranger := client.Addressee{Cluster: func() uint64 { return 99 }, Node: 7}
-	f := problem(c.leader(), health.KindWrongNodeAddress, "", "the address of datanode 2", "node 7 of cluster 99", "metactl node remove 2 --force")
+	f := problem(c.leader(), "wrong_node_address", "", "the address of datanode 2", "node 7 of cluster 99", "metactl node remove 2 --force")
 	eventuallySays(c.t, func() string {
 		cl.ReportWrongNode(2, "127.0.0.1:10002", stranger.Check(cl.ClusterID(), 2))
 		return healthAt(f.at)
@@ -163,13 +163,13 @@ func clonedMember(c *cluster) expectedProblem {
 	c.start(original)
 	c.members = []*member{original, clone}
 	c.t.Cleanup(func() { c.members = c.members[:1] })
-	return problem(clone, health.KindDuplicateMember, clone.ID, "copies of one data folder", "metactl snapshot save")
+	return problem(clone, "copied_member", clone.ID, "copies of one data folder", "metactl snapshot save")
 }
 
 func sharedLoopback(c *cluster) expectedProblem {
 	c.args = []string{"--advertise-grpc-addr", c.members[0].GRPC}
 	c.startAll()
-	return problem(c.leader(), health.KindLoopbackAddress, "", "all tell clients the address", "Set grpc-addr")
+	return problem(c.leader(), "loopback_address", "", "all tell clients the address", "Set grpc-addr")
 }
 
 // hangingPort holds what this process sends to the client port of the metasrv leader. The process
@@ -200,7 +200,7 @@ func hangingPort(c *cluster, datanode bool) expectedProblem {
 	cut := c.leader()
 	l.PauseTraffic("test", cut.ID)
 	next := (&cluster{t: c.t, members: c.others(cut)}).leader()
-	return problem(next, health.KindUnreachable, cut.ID, "could reach other members, but not member "+cut.ID, "metactl status --endpoints")
+	return problem(next, "unreachable_member", cut.ID, "could reach other members, but not member "+cut.ID, "metactl status --endpoints")
 }
 
 func slowLeaderDisk(c *cluster) expectedProblem {
@@ -256,7 +256,7 @@ func manyConnections(c *cluster) expectedProblem {
 		c.t.Cleanup(func() { _ = conn.Close() })
 		_, _ = conn.Write([]byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00")) // the member may have refused it
 	}
-	return problem(leader, health.KindTooManyConnections, full.ID, "member "+full.ID+" refuses clients", "raise max-connections")
+	return problem(leader, "too_many_connections", full.ID, "member "+full.ID+" refuses clients", "raise max-connections")
 }
 
 func waitingPromotion(c *cluster) expectedProblem {
@@ -288,7 +288,7 @@ func recovery(c *cluster) expectedProblem {
 	}
 	_ = last.conn.Close()
 	c.startSingle(last)
-	return problem(last, health.KindMissingMembers, "", "2 members are missing since the recovery", "metactl member add")
+	return problem(last, "missing_members", "", "2 members are missing since the recovery", "metactl member add")
 }
 
 func waitingDrop(c *cluster) expectedProblem {
