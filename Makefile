@@ -216,9 +216,9 @@ proto-lint: ## Check the style of the protocol
 	cd $(CURDIR)/examples/tsdb/proto && $(BUF) lint $(FROM_ROOT)
 
 .PHONY: docs
-docs: ## Generate the references in docs: flags, metrics, metactl, errors and packages
+docs: ## Generate the references in docs: flags, metrics, metactl, errors, problems and packages
 	$(GO) test ./cmd/metasrv -run '^TestReference$$' -update
-	$(GO) test ./cmd/metactl -run '^TestReference$$' -update
+	$(GO) test ./cmd/metactl -run '^Test(Reference|ProblemReference)$$' -update
 	$(GO) test ./server/internal/gateway -run '^TestErrorReference$$' -update
 	$(GO) test ./internal/devtools/layers -run '^TestPackageList$$' -update
 

@@ -27,7 +27,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/failure"
 )
 
-var update = flag.Bool("update", false, "write the transcripts under testdata and docs/metactl.md anew")
+var update = flag.Bool("update", false, "write the transcripts under testdata, docs/metactl.md and docs/problems.md anew")
 
 func TestMain(m *testing.M) {
 	flag.Parse()

@@ -136,14 +136,14 @@ func TestListsOfKindsElsewhere(t *testing.T) {
 		lists, name string
 		inMetric    bool
 	}{
-		{"console/incident.go", `switch p\.GetKind\(\) \{\s+case (.*):|GetKind\(\) == ("\w+")`, quoted, false},
-		{"server/internal/recorder/problems.go", `var kindsWithOwnEvents = (.*)`, quoted, false},
-		{"examples/tsdb/internal/nodefault/nodefault.go", `(?m)^\t\t\{"[\w ]+", ("\w+"),`, quoted, false},
-		{"deploy/prometheus/metasrv.rules.yaml", selectors, inAlert, true},
-		{"deploy/prometheus/metasrv.test.yaml", selectors, inAlert, true},
-		{"deploy/helm/metasrv/files/metasrv.rules.yaml", selectors, inAlert, true},
+		{"../../console/incident.go", `switch p\.GetKind\(\) \{\s+case (.*):|GetKind\(\) == ("\w+")`, quoted, false},
+		{"../../server/internal/recorder/problems.go", `var kindsWithOwnEvents = (.*)`, quoted, false},
+		{"../../examples/tsdb/internal/nodefault/nodefault.go", `(?m)^\t\t\{"[\w ]+", ("\w+"),`, quoted, false},
+		{"../../deploy/prometheus/metasrv.rules.yaml", selectors, inAlert, true},
+		{"../../deploy/prometheus/metasrv.test.yaml", selectors, inAlert, true},
+		{"../../deploy/helm/metasrv/files/metasrv.rules.yaml", selectors, inAlert, true},
 	} {
-		text, err := os.ReadFile("../../" + list.file)
+		text, err := os.ReadFile(list.file)
 		if err != nil {
 			t.Fatal(err)
 		}
