@@ -159,14 +159,17 @@ func exampleProblems() map[string][]health.Problem {
 	all["NodeLacksAbilities"] = []health.Problem{health.NodeLacksAbilities(3, metasrvpb.AbilitiesOf(metasrvpb.Ability_ABILITY_TTL), 2, 1)}
 	all["NodeLacksDataVersion"] = []health.Problem{health.NodeLacksDataVersion(3, &metasrvpb.DataVersionRange{Lowest: 1, Highest: 1}, 2, "v2/0a1b", 1)}
 	all["TableBackupsStopped"] = []health.Problem{
-		health.TableBackupsStopped(2, health.TableBackups{Table: current, Last: end, Location: "s3://backups/a", Interval: time.Hour, Error: "the bucket is full"}),
+		health.TableBackupsStopped(2, health.TableBackups{
+			Table: current, Last: end, Location: "s3://backups/a", Interval: time.Hour, Error: "the bucket is full",
+		}),
 	}
 	all["StoreLacksDataVersion"] = []health.Problem{health.StoreLacksDataVersion(7, 3, 2)}
 	all["NodeTLSFailures"] = []health.Problem{health.NodeTLSFailures("m1", "from 10.0.0.7")}
 	all["RestoredTokensUnconfirmed"] = []health.Problem{health.RestoredTokensUnconfirmed([]string{"ann (admin)"})}
 	all["SettingsDiffer"] = []health.Problem{health.SettingsDiffer(health.MemberSettings{"m1": {Auth: true}, "m2": {}})}
 	all["PeerIdentityUnchecked"] = []health.Problem{health.PeerIdentityUnchecked([]string{"m1"})}
-	for fault, cause := range []string{"the certificate is valid for m2.example, not 10.0.0.2", "needs TLS", "expired", "unknown authority", "may not be allowed"} {
+	tlsErrors := []string{"the certificate is valid for m2.example, not 10.0.0.2", "needs TLS", "expired", "unknown authority", "may not be allowed"}
+	for fault, cause := range tlsErrors {
 		all["PeerTLSFails"] = append(all["PeerTLSFails"], health.PeerTLSFails("m1", "m2", health.TLSFault(fault), errors.New(cause)))
 	}
 	for _, kind := range health.CredentialKinds() {

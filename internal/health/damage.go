@@ -78,7 +78,8 @@ func LastCopiesDamaged(all []Damage) Problem {
 // ReplicasStranded describes last in-sync replicas that can't leave a damaged storage engine.
 func ReplicasStranded(all []Damage) Problem {
 	first := all[0]
-	return rowOf("damaged_engine").problem("the storage engine of node %d is damaged, and the last in-sync replica of region %s can't be copied out of it: %s%s",
+	return rowOf("damaged_engine").problem(
+		"the storage engine of node %d is damaged, and the last in-sync replica of region %s can't be copied out of it: %s%s",
 		first.Node, first.Region, first.Cause, alsoAffected(all[1:], Damage.place)).
 		suchAs(nodeSubject(first.Node), regionSubject(first.Region)).
 		run(fmt.Sprintf("It serves the rows that it can read. Copy the data folder, fix the cause, and restart node %d. Then wait", first.Node),

@@ -31,7 +31,8 @@ func TablesOrphaned(cluster, n uint64) Problem {
 
 // TablesRenamed describes tables that a restore has recovered under new names.
 func TablesRenamed(names []string) Problem {
-	return rowOf("renamed_tables").problem("%s came back under another name after the restore, such as %s", plural.Count(uint64(len(names)), "table"), names[0]).
+	return rowOf("renamed_tables").problem("%s came back under another name after the restore, such as %s",
+		plural.Count(uint64(len(names)), "table"), names[0]).
 		suchAs(subjects(subjectTable, names)...).
 		inspect("All of them", "metactl quarantine show").
 		run("Either table may be the one that was in use, so compare their rows. Then give each the name that it should have",

@@ -83,7 +83,8 @@ func (c *cluster) violations(v state.View) map[violation]bool {
 		for _, rule := range t.rules {
 			for _, region := range t.Route.GetRegions() {
 				if c.violates(v, region, rule, t.rules) {
-					found[violation{fmt.Sprintf("region %d violates %v", region.GetRegionId(), rule), "violated_rule", fmt.Sprintf("%q", rule.GetName())}] = true
+					what := fmt.Sprintf("region %d violates %v", region.GetRegionId(), rule)
+					found[violation{what, "violated_rule", fmt.Sprintf("%q", rule.GetName())}] = true
 				}
 			}
 		}

@@ -160,7 +160,7 @@ func certificateNotices(s *snapshot) (notices []health.Problem) {
 	return notices
 }
 
-// riskNotices formats the risks as warnings. The suggested remedies depend on the scheduler settings.
+// riskNotices formats the risks as warnings. The remedies depend on the scheduler settings.
 func riskNotices(s *snapshot) (notices []health.Problem) {
 	r := s.risks
 	if r == nil {
