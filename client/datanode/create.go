@@ -63,7 +63,7 @@ func (m *Manager) addLearner(ctx context.Context, i *metasrvpb.AddLearner) error
 		if err := m.cfg.Store.LastDiskError(); err != nil || old.ID == id && old.Damage == nil {
 			return err
 		}
-		if old.ID == id && (g.followedEpoch != 0 || g.replaced == id) {
+		if old.ID == id && (g.followed.Epoch != 0 || g.replaced == id) {
 			// A filled learner must not become empty, because its leader may be adding it to the
 			// in-sync set. Any other gets one more attempt. metasrv then adds another learner.
 			return old.Damage

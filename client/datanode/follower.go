@@ -92,7 +92,7 @@ func (f *Follower) run() {
 		var due, again bool
 		var retry <-chan time.Time
 		wake := f.wake
-		l.step(func() { due = f.core.BeginSend() })
+		l.step(func() { due = f.core.BeginSend(l.now()) })
 		if due {
 			response := f.response(f.catchUp())
 			l.step(func() { again = l.core.Receive(f.core, response, l.now()) })

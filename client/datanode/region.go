@@ -23,8 +23,8 @@ type region struct {
 	// the Manager has dropped this value.
 	storage   *semaphore.Weighted
 	forgotten bool
-	// followedEpoch is the last epoch in which this process has followed. storage guards it.
-	followedEpoch uint64
+	// followed is from the last request that this process has followed. storage guards it.
+	followed leader.Followed
 	// replaced is the last damaged replica that AddLearner has deleted. storage guards it.
 	replaced metasrv.ReplicaID
 	// acknowledged is the last entry that a leader may have acknowledged before its damage, or nil.

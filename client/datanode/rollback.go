@@ -34,7 +34,7 @@ func (m *Manager) savesRollbacks() bool {
 
 // saveRollback saves the entries that one of the forks has left behind. g.storage is held.
 func (g *region) saveRollback(state ReplicaState, forks []*metasrvpb.Fork) error {
-	after := Position(leader.SaveAfter(leader.Position(state.LogEnd), g.followedEpoch, forks))
+	after := Position(leader.SaveAfter(leader.Position(state.LogEnd), g.followed, forks))
 	store, ok := g.m.cfg.Store.(RollbackStore)
 	if !ok || after == state.LogEnd || state.Damage != nil {
 		return nil

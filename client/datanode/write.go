@@ -149,11 +149,11 @@ func (m *Manager) Follow(ctx context.Context, route *Route, store func() error) 
 		if err := g.checkSpaceToFollow(route); err != nil {
 			return err
 		}
-		// A leader of an earlier release sends no forks.
-		if err := g.saveRollback(before, slices.Concat(route.GetForks(), before.Config.GetForks())); err != nil {
+		forks := slices.Concat(route.GetForks(), before.Config.GetForks()) // a leader of an earlier release sends none
+		if err := g.saveRollback(before, forks); err != nil {
 			return err
 		}
-		g.followedEpoch = epoch
+		g.followed = leader.Followed{Epoch: epoch, Forks: forks}
 		defer awaitWriteSlot(ctx, m.followerSlots)()
 		if err := m.storeWrite(before, route.GetAwaited(), store); err != nil {
 			return err

@@ -5,6 +5,25 @@ import "strings"
 // leaderRules is the folder of the rules of a region leader.
 const leaderRules = "client/datanode/internal/leader/"
 
+// rareLeaderChecks need orders of events that the random schedules rarely find.
+var rareLeaderChecks = []safetyCheck{
+	{
+		name:   "a follower saves its writes for each fork of an epoch",
+		module: ".", file: leaderRules + "replica.go", pkg: "./" + leaderRules, test: "TestLeaderIsPromotedAgainOnAnOldDisk",
+		original: "return proto.Equal(known, fork) })", mutated: "return proto.Equal(known, fork) }) || true",
+	},
+	{
+		name:   "a verified follower has all that it has acknowledged",
+		module: ".", file: leaderRules + "fork.go", pkg: "./" + leaderRules, test: "TestFollowerLosesAWriteBeforeItIsCommitted",
+		original: ", f.match.Seq))", mutated: "))",
+	},
+	{
+		name:   "a leader without a lease verifies no log",
+		module: ".", file: leaderRules + "fork.go", pkg: "./" + leaderRules, test: "TestFollowerOnAnOldDiskMeetsAReplacedLeader",
+		original: "case !f.sentWithLease:", mutated: "case false:",
+	},
+}
+
 // withLeaderSchedules repeats each check in leaderRules for the random schedules of that package.
 func withLeaderSchedules(checks []safetyCheck) []safetyCheck {
 	for _, f := range checks {

@@ -37,7 +37,7 @@ type safetyCheck struct {
 	env []string
 }
 
-var safetyChecks = withLeaderSchedules(slices.Concat([]safetyCheck{
+var safetyChecks = append(withLeaderSchedules(slices.Concat([]safetyCheck{
 	{
 		name:   "the lease is checked before a write is acknowledged",
 		module: ".", file: leaderRules + "write.go", pkg: "./client/datanode", test: "TestLeaseEndsDuringAWrite",
@@ -219,7 +219,7 @@ var safetyChecks = withLeaderSchedules(slices.Concat([]safetyCheck{
 		module: ".", file: "client/datanode/instruct.go", pkg: "./client/datanode", test: "TestLateDrop",
 		original: "case uint64(s.ID) != replica:", mutated: "case false:",
 	},
-}, schemaChecks, restoreChecks, dataVersionChecks, deletionChecks, sharedChecks, objectLogChecks, sharedNodeChecks, outcomeChecks))
+}, schemaChecks, restoreChecks, dataVersionChecks, deletionChecks, sharedChecks, objectLogChecks, sharedNodeChecks, outcomeChecks)), rareLeaderChecks...)
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)

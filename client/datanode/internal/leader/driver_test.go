@@ -54,7 +54,7 @@ func (d *driver) wake(f *Follower) {
 	}
 	d.busy[f] = true
 	d.host.later(func() {
-		d.busy[f] = !d.ended && slices.Contains(d.followers, f) && f.BeginSend()
+		d.busy[f] = !d.ended && slices.Contains(d.followers, f) && f.BeginSend(d.host.now())
 		if d.busy[f] {
 			d.host.send(f)
 		}

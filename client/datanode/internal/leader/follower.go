@@ -24,6 +24,8 @@ type Follower struct {
 	// began. keepsUp is true if that request has reached target.
 	target, targetSchema uint64
 	keepsUp              bool
+	// sentWithLease is true if the leader had a lease when the last request began.
+	sentWithLease bool
 	// match is the last Ack. matchKnown is false after a failure. compared is true from the first
 	// Ack on, which would have shown that the leader runs on an old copy of its disk.
 	match                Position
@@ -91,11 +93,14 @@ func (f *Follower) probe() uint64 {
 }
 
 // BeginSend reports whether the follower needs a request. If so, Leader.Receive must follow.
-func (f *Follower) BeginSend() (due bool) {
-	due = !f.idle() || f.probesSent < f.probesWanted
+func (f *Follower) BeginSend(now Now) (due bool) {
+	if f.idle() && f.probesSent == f.probesWanted {
+		return false
+	}
 	f.probesSent = f.probesWanted
 	f.target, f.targetSchema = f.l.last, f.l.schemaVersion
-	return due
+	f.sentWithLease = now.Lease.Valid
+	return true
 }
 
 // Progress says what to send to a follower. See datanode.Progress for the other fields.
@@ -117,7 +122,7 @@ func (f *Follower) Progress() Progress {
 		NodeId: f.Peer().GetId(), RegionId: uint64(l.region), ReplicaId: f.ID(), LeaderEpoch: l.epoch,
 		SchemaVersion: l.schemaVersion, LogSequence: new(l.last), Awaited: p.Required && p.Known,
 	}
-	l.addForks(p.Route)
+	f.addForks(p.Route)
 	if f.config.GetLearner() && !f.required() {
 		p.Backlog = f.backlog
 	}
@@ -164,7 +169,7 @@ func (l *Leader) checkResponse(f *Follower, r Response) error {
 		return errors.New("CatchUp has returned no Ack")
 	case r.Ack.GetSchemaVersion() < f.targetSchema:
 		return fmt.Errorf("it has not stored schema version %d", f.targetSchema)
-	case end > l.inherited.Seq && r.Ack.GetLogEpoch() != l.epoch:
+	case end > l.inherited.Seq && r.Ack.GetLogEpoch() != l.epoch, end > 0 && end <= l.inherited.Seq && r.Ack.GetLogEpoch() > l.inherited.Epoch:
 		return fmt.Errorf("it has kept entry %d of epoch %d, which the region leader lacks", end, r.Ack.GetLogEpoch())
 	case end > r.LogEnd: // a leader stores each entry before it sends it
 		l.out.Resign = fmt.Errorf("region %s: the data folder is an older copy: it has the region leader's writes up to %d, replica %d has them up to %d",

@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"math"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -102,12 +103,25 @@ func (l *Leader) planFork(set []uint64) *metasrvpb.Fork {
 	return l.newFork(l.epoch + 1)
 }
 
-// addForks completes the route of a request to a follower.
-func (l *Leader) addForks(route *datanodepb.Route) {
+// addForks completes the route of a request to f.
+func (f *Follower) addForks(route *datanodepb.Route) {
+	l := f.l
 	route.Forks = l.config.GetForks()
-	if l.verified {
-		route.VerifiedSequence = new(l.LastAcknowledged().Seq)
-	} else { // the comparison itself removes the entries of earlier epochs
+	switch {
+	case !l.verified: // the comparison itself removes the entries of earlier epochs
 		route.Forks = append(slices.Clip(route.Forks), l.newFork(l.epoch))
+	case !f.sentWithLease: // a successor may have acknowledged more
+		route.VerifiedSequence = new(uint64(math.MaxUint64))
+	default: // an earlier process of the follower may have acknowledged more than is committed
+		route.VerifiedSequence = new(max(l.LastAcknowledged().Seq, f.match.Seq))
+	}
+}
+
+// verifyIdleFollowers probes the followers whose last request could not verify their logs.
+func (l *Leader) verifyIdleFollowers(lease Lease) {
+	for _, f := range l.followers {
+		if lease.Valid && l.verified && !f.sentWithLease && f.idle() {
+			f.probe()
+		}
 	}
 }

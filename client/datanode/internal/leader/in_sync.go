@@ -37,6 +37,7 @@ func (l *Leader) checkMinInSync() error {
 // fork. Without mayShrink, stalled followers stay. joins counts down the followers that may join.
 func (l *Leader) Reconcile(now Now, mayShrink bool, joins *int) {
 	l.refresh(now.Lease)
+	l.verifyIdleFollowers(now.Lease)
 	if l.pendingChange != nil {
 		l.withdrawRemoval(now.Time)
 		return

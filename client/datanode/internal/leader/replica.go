@@ -2,6 +2,9 @@ package leader
 
 import (
 	"cmp"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
 
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -35,14 +38,28 @@ func MayFollow(route *datanodepb.Route, epoch uint64, role metasrvpb.ReplicaRole
 	return route.GetLeaderEpoch() > epoch
 }
 
+// Followed has the epoch and the forks of the last request that a process has followed.
+type Followed struct {
+	Epoch uint64
+	Forks []*metasrvpb.Fork
+}
+
+// covers reports whether the process has saved its writes for fork already. A leader that comes
+// back on an old disk has another fork in the same epoch.
+func (f Followed) covers(fork *metasrvpb.Fork) bool {
+	if fork.GetLeaderEpoch() == f.Epoch {
+		return slices.ContainsFunc(f.Forks, func(known *metasrvpb.Fork) bool { return proto.Equal(known, fork) })
+	}
+	return fork.GetLeaderEpoch() < f.Epoch
+}
+
 // SaveAfter returns the entry after which a log that ends at end has writes that one of the forks
-// has left behind. It returns end if there are none. followed is the last epoch in which the
-// process has followed.
-func SaveAfter(end Position, followed uint64, forks []*metasrvpb.Fork) Position {
+// has left behind. It returns end if there are none.
+func SaveAfter(end Position, followed Followed, forks []*metasrvpb.Fork) Position {
 	after := end
 	for _, f := range forks {
 		at := Position{f.GetLogEpoch(), f.GetLogSequence()}
-		if f.GetLeaderEpoch() > max(end.Epoch, followed) && after.isAfter(at) {
+		if f.GetLeaderEpoch() > end.Epoch && after.isAfter(at) && !followed.covers(f) {
 			after = at
 		}
 	}

@@ -71,9 +71,10 @@ type node struct {
 
 // process is what a node loses in a restart.
 type process struct {
-	origin                       Origin
-	followedEpoch, resignedEpoch uint64
-	leading                      *leadership
+	origin        Origin
+	followed      Followed
+	resignedEpoch uint64
+	leading       *leadership
 }
 
 // leadership is the host of a Leader on a node.
@@ -166,19 +167,11 @@ func (n *node) follow(route *datanodepb.Route, log entries) Response {
 	if !n.ignoresSchemas {
 		n.schema = max(n.schema, route.GetSchemaVersion())
 	}
-	n.save(slices.Concat(route.GetForks(), n.config.GetForks()))
-	n.followedEpoch = epoch
-	common := 0
-	for common < min(len(log), len(n.log)) && log[common].epoch == n.log[common].epoch {
-		common++
-	}
-	if late := common == len(log) && n.log.end().Epoch == epoch; !late {
-		n.checkDiscard(n, n.log[common:].writes()&n.acknowledged)
-		end := len(log)
-		if n.chance(20) {
-			end = min(end, common+1)
-		}
-		n.log = slices.Concat(n.log[:common], log[common:end])
+	forks := slices.Concat(route.GetForks(), n.config.GetForks())
+	n.save(forks)
+	n.followed = Followed{epoch, forks}
+	if !n.store(epoch, log) {
+		return Response{Err: errors.New("the entries don't fit")}
 	}
 	n.received |= n.log.writes()
 	end := n.log.end()
@@ -187,9 +180,31 @@ func (n *node) follow(route *datanodepb.Route, log entries) Response {
 	return Response{Ack: &datanodepb.Ack{LogEpoch: end.Epoch, LogSequence: end.Seq, SchemaVersion: n.schema, Incarnation: n.incarnation}}
 }
 
+// store does what datanode.Node.Follow asks of a Store. A log that ends in the leader's epoch counts
+// as a part of the leader's log, unless older entries would follow.
+func (n *node) store(epoch uint64, log entries) bool {
+	common := len(n.log)
+	if n.log.end().Epoch != epoch {
+		common = 0
+		for common < min(len(log), len(n.log)) && log[common].epoch == n.log[common].epoch {
+			common++
+		}
+		n.checkDiscard(n, n.log[common:].writes()&n.acknowledged)
+	}
+	missing := log[min(common, len(log)):]
+	if n.chance(20) {
+		missing = missing[:n.random.IntN(len(missing)+1)]
+	}
+	if len(missing) > 0 && missing[0].epoch < n.log[:common].end().Epoch {
+		return false
+	}
+	n.log = slices.Concat(n.log[:common], missing)
+	return true
+}
+
 // save puts the writes that forks have left behind into the rollback folder.
 func (n *node) save(forks []*metasrvpb.Fork) {
-	if after := SaveAfter(n.log.end(), n.followedEpoch, forks); after != n.log.end() {
+	if after := SaveAfter(n.log.end(), n.followed, forks); after != n.log.end() {
 		n.note("node %d saves its log after %v", n.id, after)
 		for i, e := range n.log {
 			if (Position{e.epoch, uint64(i + 1)}).isAfter(after) {

@@ -97,7 +97,9 @@ func (s *simulation) beginRead(l *leadership) func(seen entries) {
 		if !l.now().Lease.Valid {
 			s.reached["a read without a lease"]++
 		}
-		s.acknowledged |= seen.writes()
+		if !s.anySetBack { // with an old disk, a read may see a write that fails
+			s.acknowledged |= seen.writes()
+		}
 	}
 }
 

@@ -33,7 +33,7 @@ func TestRandomSchedules(t *testing.T) {
 	}
 	reached := map[string]int{}
 	for i := range uint64(count) {
-		s := newSimulation(first+i, reached)
+		s := newSchedule(first+i, reached)
 		s.tracing = replays
 		if s.run(); s.violation != "" {
 			t.Fatalf("%s%s. SEED=%d repeats it, and prints its events", s.trace.String(), s.violation, first+i)
@@ -77,12 +77,11 @@ type timer struct {
 	task func()
 }
 
-func newSimulation(seed uint64, reached map[string]int) *simulation {
+// newCluster returns a simulation without faults.
+func newCluster(seed, nodes uint64, minInSync uint32, reached map[string]int) *simulation {
 	s := &simulation{random: rand.New(rand.NewPCG(seed, 0)), time: time.Unix(0, 0), reached: reached}
-	s.leaseFree = s.chance(80)
-	s.loss, s.delay, s.repeat = pick(s, []int{0, 2, 10}), pick(s, []int{0, 5, 25}), pick(s, []int{0, 10})
-	config := &metasrvpb.RegionConfig{LeaderEpoch: 1, ConfVersion: 1, LeaderReplicaId: 1, MinInSyncReplicas: pick(s, []uint32{1, 1, 2})}
-	for i := range pick(s, []uint64{3, 3, 5}) {
+	config := &metasrvpb.RegionConfig{LeaderEpoch: 1, ConfVersion: 1, LeaderReplicaId: 1, MinInSyncReplicas: minInSync}
+	for i := range nodes {
 		n := &node{simulation: s, id: i + 1, incarnation: 1}
 		n.replica, n.origin.Verified = n.id, true
 		s.nodes = append(s.nodes, n)
@@ -91,6 +90,13 @@ func newSimulation(seed uint64, reached map[string]int) *simulation {
 	s.metasrv = &metasrvModel{
 		simulation: s, config: config, lastReplica: uint64(len(s.nodes)), latest: map[*node]report{}, owed: map[uint64]writes{},
 	}
+	return s
+}
+
+func newSchedule(seed uint64, reached map[string]int) *simulation {
+	s := newCluster(seed, []uint64{3, 3, 5}[seed%3], []uint32{1, 1, 2}[seed/3%3], reached)
+	s.leaseFree = s.chance(80)
+	s.loss, s.delay, s.repeat = pick(s, []int{0, 2, 10}), pick(s, []int{0, 5, 25}), pick(s, []int{0, 10})
 	// A schedule with few kinds of faults goes deeper into each.
 	for _, fault := range s.allFaults() {
 		for range pick(s, []int{0, 0, 1, 3}) {
@@ -100,10 +106,14 @@ func newSimulation(seed uint64, reached map[string]int) *simulation {
 	return s
 }
 
-func (s *simulation) run() {
+func (s *simulation) start() {
 	for _, n := range s.nodes {
 		n.assign(n.replica, s.metasrv.config)
 	}
+}
+
+func (s *simulation) run() {
+	s.start()
 	rate := pick(s, []int{15, 30, 60})
 	for s.ticks < faultyTicks && s.violation == "" {
 		s.takeImages()

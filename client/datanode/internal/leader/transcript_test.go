@@ -134,7 +134,8 @@ func (s *transcript) lead(e *event) {
 			origin.StartConfig.Replicas = append(origin.StartConfig.Replicas, &metasrvpb.ReplicaConfig{ReplicaId: id})
 		}
 	}
-	s.clock = Now{Time: time.Unix(0, 0)}
+	leased := !e.has("no-lease")
+	s.clock = Now{time.Unix(0, 0), Lease{Granted: leased, Valid: leased, Optional: e.has("optional")}}
 	s.log = e.position("log", Position{1, 5})
 	s.sending, s.asked, s.requests, s.shown = map[uint64]*Follower{}, nil, 0, 0
 	s.driver = newDriver(s, Start{Region: metasrv.NewRegionID(1024, 0), Replica: 1, Epoch: 2, Config: config, LogEnd: s.log, Origin: origin})
@@ -224,6 +225,9 @@ func (s *transcript) send(f *Follower) {
 	}
 	if p.Required && !p.InSync {
 		parts = append(parts, "joining")
+	}
+	if p.Route.GetVerifiedSequence() > p.Route.GetLogSequence() {
+		parts = append(parts, "verifies nothing")
 	}
 	for _, fork := range p.Route.GetForks() {
 		parts = append(parts, "save what follows "+format(Position{fork.GetLogEpoch(), fork.GetLogSequence()}))

@@ -1,0 +1,97 @@
+package leader
+
+import (
+	"testing"
+
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// These tests have orders of events that random schedules find too rarely. In each, a disk loses
+// acknowledged writes before a heartbeat has reported them, so metasrv's watermarks don't help.
+
+// scenario is a calm simulation of three nodes, of which a leads. Each has an image of its disk.
+type scenario struct {
+	*simulation
+	a, b, c *node
+}
+
+func runScenario(t *testing.T, script func(scenario)) {
+	t.Helper()
+	s := newCluster(1, 3, 1, map[string]int{})
+	s.calm, s.leaseFree, s.tracing = true, true, true
+	s.start()
+	s.wait(3)
+	s.takeImages()
+	script(scenario{s, s.nodes[0], s.nodes[1], s.nodes[2]})
+	s.heal()
+	if s.violation != "" || s.saved&1 == 0 {
+		t.Errorf("%s%s. The saved writes are %b", s.trace.String(), s.violation, s.saved)
+	}
+}
+
+func (s *simulation) wait(ticks int) {
+	for range ticks {
+		s.tick()
+	}
+}
+
+func (s scenario) write(n *node) {
+	s.clientWrite(n, false, func() {})
+	s.wait(1)
+}
+
+// promote elects n after the lease of the old leader, which is cut off from metasrv.
+func (s scenario) promote(n *node) {
+	s.wait(int(leaseLength/tickInterval) + 1)
+	s.metasrv.commit(func(next *metasrvpb.RegionConfig) {
+		next.LeaderEpoch++
+		next.LeaderReplicaId = n.replica
+	})
+	n.assign(n.replica, s.metasrv.config)
+}
+
+// The followers have followed the epoch already, but have not saved anything for it.
+func TestLeaderIsPromotedAgainOnAnOldDisk(t *testing.T) {
+	runScenario(t, func(s scenario) {
+		s.a.noMetasrv, s.c.noMetasrv = true, true
+		s.write(s.a)
+		s.promote(s.c)
+		s.wait(1)
+		s.setBackDisk(s.c)
+		s.c.noPeers, s.c.noMetasrv = true, false
+		s.wait(1)
+	})
+}
+
+// The leader commits the write because of an acknowledgement from before the disk went back.
+func TestFollowerLosesAWriteBeforeItIsCommitted(t *testing.T) {
+	runScenario(t, func(s scenario) {
+		s.b.noPeers, s.c.noMetasrv = true, true
+		s.write(s.a)
+		s.c.noPeers = true
+		s.setBackDisk(s.c)
+		s.c.follow(s.a.leading.follower(s.c.replica).Progress().Route, nil)
+		s.b.noPeers = false
+		s.wait(7)
+		s.a.noMetasrv = true
+		s.promote(s.c)
+	})
+}
+
+// A replaced leader doesn't know which writes were acknowledged, so it can't verify a log.
+func TestFollowerOnAnOldDiskMeetsAReplacedLeader(t *testing.T) {
+	runScenario(t, func(s scenario) {
+		s.a.noMetasrv, s.a.noPeers = true, true
+		s.metasrv.markOutOfSync(s.c)
+		s.promote(s.b)
+		s.metasrv.markOutOfSync(s.a)
+		s.wait(8)
+		s.c.noMetasrv = true
+		s.write(s.b)
+		s.b.noMetasrv, s.b.noPeers = true, true
+		s.setBackDisk(s.c)
+		s.a.noPeers = false
+		s.clientRead(s.a)
+		s.promote(s.c)
+	})
+}
