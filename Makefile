@@ -387,6 +387,11 @@ shared-storage: ## Check histories of examples/kv on an S3 server, and the times
 node-faults: ## Time the failover of datanodes that send heartbeats but can't serve (needs strace), then run full load for DURATION
 	$(GO) test -C examples/tsdb ./internal/nodefault -count=1 -v -vet=off -timeout 0 -measure -load $(DURATION)
 
+.PHONY: model
+model: ## Check the model of a region's replication, and its planted faults (needs spin; BOUNDS='WRITES=3 READS=1' runs one other search)
+	@command -v spin > /dev/null || { echo 'skipped: the model of replication, because spin is not installed'; exit; }
+	$(GO) test ./client/datanode/internal/leader/model -count=1 -v -timeout 0 -spin -bounds '$(BOUNDS)' $(TESTFLAGS)
+
 ##@ Check that the tests find planted faults
 
 .PHONY: fences
