@@ -2,12 +2,11 @@ package model
 
 import (
 	"flag"
-	"slices"
 	"strings"
 	"testing"
 )
 
-var printTraces = flag.Bool("traces", false, "print the counterexample of each planted fault and known gap")
+var printTraces = flag.Bool("traces", false, "print the counterexample of each planted fault")
 
 // A fault replaces the text original, which must occur in the model exactly once, with mutated.
 // The shortest counterexample within bounds must then violate property.
@@ -137,28 +136,33 @@ var faults = []fault{
 	},
 	{
 		name:     "a follower is verified before it has the committed entries",
-		original: " && COUNT(disk[f].log) >= leader[r].committed", mutated: "",
+		original: " && COUNT(disk[f].log) >= leader[r].committed && COUNT(disk[f].log) >= leader[r].match[f]", mutated: "",
 		bounds: oldDisk, property: saved,
+	},
+	{
+		name:     "a follower is verified without an entry that it has acknowledged",
+		original: " && COUNT(disk[f].log) >= leader[r].match[f]", mutated: "",
+		bounds: "CHANGES=0 FORKS=1 SETBACKS=1 LOST_ACKS=1", property: saved,
+	},
+	{
+		name:     "a leader without a lease verifies an old disk",
+		original: "(leader[r].lease == VALID && COUNT", mutated: "(COUNT",
+		bounds: "FIRST_IN_SYNC=2 CHANGES=0 FORKS=1 SETBACKS=1", property: logsMatch,
+	},
+	{
+		name:     "a follower saves only once in an epoch",
+		original: "!process[r].verified -> saveAfter", mutated: "!process[r].verified && leader[r].config.epoch > process[f].followedEpoch -> saveAfter",
+		bounds: oldDisk, property: saved,
+	},
+	{
+		name:     "a follower accepts a leader that has an older entry in its place",
+		original: " && !CONTRADICTS(r, f)", mutated: "",
+		bounds: oldDisk + " LATE_IMAGE=1 EPOCHS=3", property: logsMatch,
 	},
 	{
 		name:     "a leader on an old disk does not resign",
 		original: "COUNT(disk[f].log) > COUNT(disk[r].log) ->", mutated: "false ->",
 		bounds: oldDisk, property: logsMatch,
-	},
-}
-
-// knownGaps are runs in which the true rules violate a property. Each entry removes the excuse for
-// one of them. If a change of the rules closes a gap, delete its excuse and its entry.
-var knownGaps = []fault{
-	{
-		name:     "a leader is promoted twice in one epoch",
-		original: "inKnownGap || LEADS_TWICE(r)", mutated: "inKnownGap",
-		bounds: oldDisk, property: saved,
-	},
-	{
-		name:     "a replaced leader verifies an old disk",
-		original: "inKnownGap || (setbacks > 0 && leader[r].replaced)", mutated: "inKnownGap",
-		bounds: "CHANGES=0 FORKS=1 SETBACKS=1", property: logsMatch,
 	},
 }
 
@@ -172,23 +176,18 @@ func (f fault) apply(t *testing.T, model string) string {
 
 func TestFaultsFitTheModel(t *testing.T) {
 	model := readFile(t, modelFile)
-	for _, f := range slices.Concat(faults, knownGaps) {
+	for _, f := range faults {
 		f.apply(t, model)
 	}
 }
 
-func TestPlantedFaultsAreFound(t *testing.T) { findAll(t, faults) }
-
-func TestKnownGapsAreFound(t *testing.T) { findAll(t, knownGaps) }
-
-func findAll(t *testing.T, list []fault) {
-	t.Helper()
+func TestPlantedFaultsAreFound(t *testing.T) {
 	requireSpin(t)
 	if *customBounds != "" {
 		t.Skip("each fault has its own bounds")
 	}
 	model := readFile(t, modelFile)
-	for _, f := range list {
+	for _, f := range faults {
 		t.Run(f.name, func(t *testing.T) {
 			// These searches are so short that optimization would cost more than it saves.
 			steps := newVerifier(t, f.apply(t, model), f.bounds).counterexample("-O0")

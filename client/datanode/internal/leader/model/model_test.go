@@ -23,6 +23,7 @@ var searches = []search{
 	{"unclean", "REPLICAS=2 READS=1 UNCLEAN=1", "UncleanElection EndRead"},
 	{"old-disk", "CHANGES=0 FORKS=1 SETBACKS=1 LATE_IMAGE=1", "Fork SavedWrite Resignation VerifiedByFollowing VerifiedByComparison"},
 	{"old-disk-reads", "REPLICAS=2 CHANGES=0 FORKS=1 SETBACKS=1 READS=1", "SetBack ReadWithoutLease"},
+	{"lost-acks", "CHANGES=0 FORKS=1 SETBACKS=1 LOST_ACKS=1", "LoseAck SavedWrite VerifiedByFollowing"},
 	{"old-disk-epochs", "REPLICAS=2 EPOCHS=3 CHANGES=0 FORKS=1 SETBACKS=1 LATE_IMAGE=1", "Fork SavedWrite Resignation"},
 	{"removal", "REPLICAS=2 ELECTIONS=0 RESTARTS=1 FORKS=1 SETBACKS=1 MOVES=1", "Fork SavedWrite DropReplica"},
 	{"addition", "REPLICAS=2 FIRST_MEMBERS=1 ELECTIONS=0 CHANGES=3 FORKS=1 SETBACKS=1 MOVES=1", "AddReplica Join Fork SavedWrite DropReplica"},

@@ -29,6 +29,9 @@
 #ifndef LATE_IMAGE
 #define LATE_IMAGE 0 /* 0: the image is from the initial state. 1: it is from any state */
 #endif
+#ifndef LOST_ACKS
+#define LOST_ACKS 0 /* 1: the Ack of a follower may get lost */
+#endif
 #ifndef READS
 #define READS 0 /* 1: clients read, one at a time */
 #endif
@@ -189,7 +192,6 @@ byte observed;      /* the writes that were acknowledged, or returned by a read 
 byte observedIn[3]; /* for each of them, the epoch of the leader that did so first */
 byte wiped;         /* the writes that a disk lost when it was set back */
 bool mayLoseWrites; /* a disk was set back, or an election was unclean */
-bool inKnownGap;    /* forks don't cover this run. See "Known gaps" in README.md */
 
 /* The variable of all loops. It is 0 between steps, so that it adds no states. */
 byte i;
@@ -386,17 +388,17 @@ inline forgetUnusedConfig(r) {
 /* saveAfter saves the entries that a fork has left behind. */
 inline saveAfter(replica, forkEpoch, forkedLog) {
   if
-  :: forkEpoch > EPOCH_OF(END(disk[replica].log)) && forkEpoch > process[replica].followedEpoch && END(disk[replica].log) > END(forkedLog) ->
+  :: forkEpoch > EPOCH_OF(END(disk[replica].log)) && END(disk[replica].log) > END(forkedLog) ->
     disk[replica].saved = disk[replica].saved | AFTER(disk[replica].log, END(forkedLog))
   :: else
   fi
 }
 
-/* saveRollback does that for each fork that metasrv has recorded up to an epoch. */
+/* saveRollback does that for each fork that metasrv has recorded up to an epoch, unless the process has done so before. */
 inline saveRollback(r, lastEpoch) {
   for (i : 1 .. EPOCHS) {
     if
-    :: i <= lastEpoch && HAS(forkEpochs, i) -> saveAfter(r, i, forkLog[i])
+    :: i > process[r].followedEpoch && i <= lastEpoch && HAS(forkEpochs, i) -> saveAfter(r, i, forkLog[i])
     :: else
     fi
   }
@@ -421,7 +423,7 @@ inline observe(r, seq) {
 inline keepOnly(replica, otherLog, orderedIn) {
   for (i : 0 .. WRITES - 1) {
     if
-    :: HAS(disk[replica].log & ~otherLog & observed, i) && observedIn[i] <= orderedIn && !inKnownGap && !(UNCLEAN && mayLoseWrites) ->
+    :: HAS(disk[replica].log & ~otherLog & observed, i) && observedIn[i] <= orderedIn && !(UNCLEAN && mayLoseWrites) ->
       check(RemovedWritesAreSaved, HAS(disk[replica].saved, i));
       event(SavedWrite, replica)
     :: else
@@ -492,6 +494,9 @@ inline Acknowledge(r, seq) {
 
 /* ---- Replication ---- */
 
+/* A verified leader verifies a follower's log only under a lease. The log needs all that is committed, or that the follower has acknowledged. */
+#define VERIFIES(r, f) (leader[r].lease == VALID && COUNT(disk[f].log) >= leader[r].committed && COUNT(disk[f].log) >= leader[r].match[f])
+
 /* follow is the follower's part of Replicate. It stores the epoch, saves what a fork has left behind, and takes the leader's next entry. */
 inline follow(r, f) {
   if
@@ -506,7 +511,8 @@ inline follow(r, f) {
   if
   :: FORKS ->
     saveRollback(f, leader[r].config.epoch);
-    /* An unverified leader names the end of its log as a fork, because the comparison itself removes entries. */
+    /* An unverified leader names the end of its log as a fork, because the comparison itself removes entries.
+       That fork may be new in an epoch that the follower has followed before. */
     if
     :: !process[r].verified -> saveAfter(f, leader[r].config.epoch, disk[r].log)
     :: else
@@ -522,9 +528,8 @@ inline follow(r, f) {
   disk[f].log = disk[f].log | ENTRY(disk[r].log, COUNT(disk[f].log) + 1);
   if
   :: !process[r].verified -> process[f].verified = false
-  :: process[r].verified && !process[f].verified && COUNT(disk[f].log) >= leader[r].committed ->
+  :: process[r].verified && !process[f].verified && VERIFIES(r, f) ->
     event(VerifiedByFollowing, f);
-    inKnownGap = inKnownGap || (setbacks > 0 && leader[r].replaced); /* a replaced leader verifies an old disk */
     process[f].verified = true
   :: else
   fi
@@ -532,7 +537,7 @@ inline follow(r, f) {
 
 /* recordAck is the leader's part of Replicate. */
 inline recordAck(r, f) {
-  check(LogsMatch, inKnownGap || SUBSET(disk[f].log, disk[r].log));
+  check(LogsMatch, SUBSET(disk[f].log, disk[r].log));
   leader[r].match[f] = COUNT(disk[f].log);
   leader[r].compared = leader[r].compared | ONLY(f);
   if
@@ -550,10 +555,15 @@ inline recordAck(r, f) {
 /* A replica follows a higher epoch, or its own epoch unless it leads in that epoch. */
 #define ACCEPTS(f, e) (disk[f].epoch != 0 && (e > disk[f].epoch || (e == disk[f].epoch && !disk[f].leads)))
 
+/* It refuses an unverified leader that has an older entry where the replica has one of the leader's epoch. */
+#define CONTRADICTS(r, f) (!process[r].verified && EPOCH_OF(END(disk[f].log)) == leader[r].config.epoch && \
+  EPOCH_OF(END(disk[r].log)) < leader[r].config.epoch && COUNT(disk[r].log) >= COUNT(disk[f].log))
+#define FOLLOWS(r, f) (HAS(FOLLOWERS(r), f) && ACCEPTS(f, leader[r].config.epoch) && !CONTRADICTS(r, f))
+
 /* The leader sends one request to a follower, and gets its Ack. It resigns if the follower has more entries of its epoch. */
 inline Replicate(r, f) {
   d_step {
-    HAS(FOLLOWERS(r), f) && ACCEPTS(f, leader[r].config.epoch) ->
+    FOLLOWS(r, f) ->
     step(Replicate, r);
     printf(">     to replica %d in epoch %d\n", f, leader[r].config.epoch);
     follow(r, f);
@@ -563,6 +573,16 @@ inline Replicate(r, f) {
       stopLeading(r)
     :: else -> recordAck(r, f)
     fi
+  }
+}
+
+/* A follower takes a request, but its Ack is lost. */
+inline LoseAck(r, f) {
+  d_step {
+    LOST_ACKS && FOLLOWS(r, f) ->
+    step(LoseAck, r);
+    printf(">     from replica %d in epoch %d\n", f, leader[r].config.epoch);
+    follow(r, f)
   }
 }
 
@@ -887,10 +907,6 @@ inline TakeImage(r) {
   }
 }
 
-/* The replica will be promoted in the current epoch again, but with another log than the first time. */
-#define LEADS_TWICE(r) (regionLeader == r && disk[r].epoch == region.epoch && image.epoch < region.epoch && \
-  image.log != (disk[r].log & ~AFTER(disk[r].log, POSITION(region.epoch, 0))))
-
 /* The datanode restarts on the image, and metasrv doesn't notice that. */
 inline SetBack(r) {
   d_step {
@@ -898,7 +914,6 @@ inline SetBack(r) {
     step(SetBack, r);
     setbacks++;
     mayLoseWrites = true;
-    inKnownGap = inKnownGap || LEADS_TWICE(r);
     wiped = disk[r].log & ~image.log;
     copyDisk(disk[r], image);
     clearDisk(image);
@@ -946,6 +961,7 @@ proctype pair(byte r; byte other) {
 end:
   do
   :: Replicate(r, other)
+  :: LoseAck(r, other)
   :: RequestChange(r, (ONLY(r) | ONLY(other)))
   :: DropReplica(r, other)
   od
@@ -967,7 +983,7 @@ end:
 #define COLLIDE(v, w)  (ON_A_DISK(v) && ON_A_DISK(w) && position[v] == position[w])
 
 #define ELECTABLE_ARE_COMPLETE (mayLoseWrites || (IS_COMPLETE(0) && IS_COMPLETE(1) && IS_COMPLETE(2)))
-#define POSITIONS_ARE_UNIQUE   (!(COLLIDE(0, 1) || COLLIDE(0, 2) || COLLIDE(1, 2)) || inKnownGap)
+#define POSITIONS_ARE_UNIQUE   (!(COLLIDE(0, 1) || COLLIDE(0, 2) || COLLIDE(1, 2)))
 
 /* These properties hold in each state. The steps check the others. */
 proctype invariants() {
