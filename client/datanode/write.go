@@ -134,6 +134,8 @@ func (m *Manager) Follow(ctx context.Context, route *Route, store func() error) 
 			return metasrv.ErrNotReady.With("region %s: the replica has not heard from metasrv yet that the region is in use", g.id)
 		case !leader.MayFollow(route, state.Epoch, state.Role):
 			return state.invalidRoute(fmt.Sprintf("the replica doesn't follow a leader of epoch %d", epoch))
+		case leader.Contradicts(route, leader.Position(state.LogEnd)):
+			return state.invalidRoute("the region leader has lost writes of its own epoch, so its data folder is an older copy")
 		case epoch > state.Epoch:
 			g.stopLeading(epoch)
 			if state.Epoch, state.Demoted = epoch, false; state.Role == leaderRole {

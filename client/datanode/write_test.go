@@ -123,3 +123,19 @@ func TestFollowerRefusesEpochOfUnannouncedRestore(t *testing.T) {
 		}
 	})
 }
+
+// The replica has entry 5 of epoch 2, and its leader is unverified.
+func TestFollowRefusesAContradictingLog(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.locked(func() { w.state.Epoch, w.state.LogEnd = 2, Position{2, 5} })
+		follow := func(inherited Position) error {
+			route := routeIn(2)
+			route.Forks = []*metasrvpb.Fork{{LeaderEpoch: 2, LogEpoch: inherited.Epoch, LogSequence: inherited.Seq}}
+			_, err := w.m.Follow(w.t.Context(), route, func() error { return nil })
+			return err
+		}
+		w.wantInvalidRoute("a leader with an older entry 5", follow(Position{1, 5}))
+		w.want("a leader that must learn of the longer log", follow(Position{1, 4}), nil)
+		w.want("a leader that has only restarted", follow(Position{2, 7}), nil)
+	})
+}

@@ -18,6 +18,11 @@ var rareLeaderChecks = []safetyCheck{
 		original: ", f.match.Seq))", mutated: "))",
 	},
 	{
+		name:   "a follower refuses a leader whose log contradicts its own",
+		module: ".", file: leaderRules + "replica.go", pkg: "./" + leaderRules, test: "TestLeaderOnAnOldDiskHasAnotherEntry",
+		original: "|| len(forks) == 0", mutated: "|| true",
+	},
+	{
 		name:   "a leader without a lease verifies no log",
 		module: ".", file: leaderRules + "fork.go", pkg: "./" + leaderRules, test: "TestFollowerOnAnOldDiskMeetsAReplacedLeader",
 		original: "case !f.sentWithLease:", mutated: "case false:",

@@ -169,7 +169,7 @@ func (l *Leader) checkResponse(f *Follower, r Response) error {
 		return errors.New("CatchUp has returned no Ack")
 	case r.Ack.GetSchemaVersion() < f.targetSchema:
 		return fmt.Errorf("it has not stored schema version %d", f.targetSchema)
-	case end > l.inherited.Seq && r.Ack.GetLogEpoch() != l.epoch, end > 0 && end <= l.inherited.Seq && r.Ack.GetLogEpoch() > l.inherited.Epoch:
+	case end > l.inherited.Seq && r.Ack.GetLogEpoch() != l.epoch:
 		return fmt.Errorf("it has kept entry %d of epoch %d, which the region leader lacks", end, r.Ack.GetLogEpoch())
 	case end > r.LogEnd: // a leader stores each entry before it sends it
 		l.out.Resign = fmt.Errorf("region %s: the data folder is an older copy: it has the region leader's writes up to %d, replica %d has them up to %d",

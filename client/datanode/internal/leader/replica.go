@@ -38,6 +38,18 @@ func MayFollow(route *datanodepb.Route, epoch uint64, role metasrvpb.ReplicaRole
 	return route.GetLeaderEpoch() > epoch
 }
 
+// Contradicts reports whether a log that ends at end has an entry of the route's epoch, where the
+// unverified leader has an older entry. That leader is on an old disk, and the logs can't be joined.
+// The replica must refuse, so the leader needs a fork, for which the replica saves its writes.
+func Contradicts(route *datanodepb.Route, end Position) bool {
+	forks := route.GetForks()
+	if route.VerifiedSequence != nil || len(forks) == 0 {
+		return false
+	}
+	inherited := forks[len(forks)-1]
+	return end.Epoch == route.GetLeaderEpoch() && inherited.GetLogEpoch() < end.Epoch && inherited.GetLogSequence() >= end.Seq
+}
+
 // Followed has the epoch and the forks of the last request that a process has followed.
 type Followed struct {
 	Epoch uint64

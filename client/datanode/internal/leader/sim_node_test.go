@@ -157,8 +157,8 @@ func (n *node) follow(route *datanodepb.Route, log entries) Response {
 	if n.replica != route.GetReplicaId() {
 		return Response{Err: errors.New("no such replica")}
 	}
-	if !MayFollow(route, n.epoch, n.role) {
-		return Response{Err: errors.New("another epoch"), Epoch: n.epoch}
+	if !MayFollow(route, n.epoch, n.role) || Contradicts(route, n.log.end()) {
+		return Response{Err: errors.New("invalid route"), Epoch: n.epoch}
 	}
 	if epoch > n.epoch {
 		n.stopLeading()
@@ -170,9 +170,7 @@ func (n *node) follow(route *datanodepb.Route, log entries) Response {
 	forks := slices.Concat(route.GetForks(), n.config.GetForks())
 	n.save(forks)
 	n.followed = Followed{epoch, forks}
-	if !n.store(epoch, log) {
-		return Response{Err: errors.New("the entries don't fit")}
-	}
+	n.store(epoch, log)
 	n.received |= n.log.writes()
 	end := n.log.end()
 	n.note("node %d follows epoch %d up to %v", n.id, epoch, end)
@@ -181,25 +179,21 @@ func (n *node) follow(route *datanodepb.Route, log entries) Response {
 }
 
 // store does what datanode.Node.Follow asks of a Store. A log that ends in the leader's epoch counts
-// as a part of the leader's log, unless older entries would follow.
-func (n *node) store(epoch uint64, log entries) bool {
+// as a part of the leader's log.
+func (n *node) store(epoch uint64, log entries) {
 	common := len(n.log)
 	if n.log.end().Epoch != epoch {
 		common = 0
 		for common < min(len(log), len(n.log)) && log[common].epoch == n.log[common].epoch {
 			common++
 		}
-		n.checkDiscard(n, n.log[common:].writes()&n.acknowledged)
+		n.checkTruncation(n, n.log[common:].writes(), epoch)
 	}
 	missing := log[min(common, len(log)):]
 	if n.chance(20) {
 		missing = missing[:n.random.IntN(len(missing)+1)]
 	}
-	if len(missing) > 0 && missing[0].epoch < n.log[:common].end().Epoch {
-		return false
-	}
 	n.log = slices.Concat(n.log[:common], missing)
-	return true
 }
 
 // save puts the writes that forks have left behind into the rollback folder.

@@ -2,6 +2,9 @@ package leader
 
 import "math/bits"
 
+// number returns the index of the lowest write in w.
+func (w writes) number() int { return bits.TrailingZeros64(uint64(w)) }
+
 // history has what the clients of a simulation have seen, and checks the rules against it.
 type history struct {
 	// lastWrite is the last write that a leader has stored. acknowledged has those that a client
@@ -11,6 +14,8 @@ type history struct {
 	// them, but no replica may remove them before they are in saved.
 	setBack, saved writes
 	leaders        []leaderStart
+	// acknowledgedIn has the epoch in which each write was first acknowledged.
+	acknowledgedIn [64]uint64
 }
 
 // leaderStart is the beginning of a leadership.
@@ -23,6 +28,15 @@ type leaderStart struct {
 
 func (s *simulation) recordLeader(n *node) {
 	s.leaders = append(s.leaders, leaderStart{n.replica, n.epoch, n.log.writes(), s.setBack})
+}
+
+func (h *history) acknowledge(log entries, epoch uint64) {
+	for _, e := range log {
+		if h.acknowledged&e.write == 0 {
+			h.acknowledged |= e.write
+			h.acknowledgedIn[e.write.number()] = epoch
+		}
+	}
 }
 
 // clientWrite sends a write to n, if n believes that it leads. An empty write only reads.
@@ -41,7 +55,7 @@ func (s *simulation) clientWrite(n *node, empty bool, succeeded func()) {
 		if empty = empty || s.lastWrite == 1<<63; !empty {
 			s.lastWrite = max(1, s.lastWrite<<1)
 			n.log = append(n.log[:len(n.log):len(n.log)], entry{l.epoch, s.lastWrite})
-			s.note("node %d stores write %d at %v", n.id, bits.TrailingZeros64(uint64(s.lastWrite)), n.log.end())
+			s.note("node %d stores write %d at %v", n.id, s.lastWrite.number(), n.log.end())
 		}
 		s.checkSchema(l, schema)
 		seen, schema = n.log, n.schema
@@ -98,7 +112,7 @@ func (s *simulation) beginRead(l *leadership) func(seen entries) {
 			s.reached["a read without a lease"]++
 		}
 		if !s.anySetBack { // with an old disk, a read may see a write that fails
-			s.acknowledged |= seen.writes()
+			s.acknowledge(seen, l.epoch)
 		}
 	}
 }
@@ -106,7 +120,7 @@ func (s *simulation) beginRead(l *leadership) func(seen entries) {
 // checkWrite checks the acknowledgement of the last write in log.
 func (s *simulation) checkWrite(l *leadership, log entries) {
 	s.note("node %d acknowledges %v", l.node.id, log.end())
-	s.acknowledged |= log.writes()
+	s.acknowledge(log, l.epoch)
 	for _, other := range s.leaders {
 		if missing := log.writes() &^ other.inherited &^ other.mayLack; other.epoch > l.epoch && missing != 0 {
 			s.failf("node %d acknowledges the writes %b, without which epoch %d has begun", l.node.id, missing, other.epoch)
@@ -146,6 +160,22 @@ func (s *simulation) checkInSyncSet() {
 			s.failf("node %d is in sync, but lacks the acknowledged writes %b", n.id, missing)
 		}
 	}
+}
+
+// checkTruncation checks the writes that n removes for a leader of epoch. If n has forgotten later
+// leaders by going back to an image, it may lose their writes as if the image had been older.
+func (s *simulation) checkTruncation(n *node, removed writes, epoch uint64) {
+	removed &= s.acknowledged
+	if removed == 0 {
+		return
+	}
+	for i, acknowledgedIn := range s.acknowledgedIn {
+		if write := removed & (1 << i); n.setBacks > 0 && acknowledgedIn > epoch {
+			s.setBack |= write
+			removed &^= write
+		}
+	}
+	s.checkDiscard(n, removed)
 }
 
 // checkDiscard checks that acknowledged writes that n removes are in a rollback folder.

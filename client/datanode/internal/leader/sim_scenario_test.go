@@ -24,7 +24,7 @@ func runScenario(t *testing.T, script func(scenario)) {
 	s.takeImages()
 	script(scenario{s, s.nodes[0], s.nodes[1], s.nodes[2]})
 	s.heal()
-	if s.violation != "" || s.saved&1 == 0 {
+	if s.violation != "" || s.acknowledged&s.setBack == 0 || s.acknowledged&s.setBack&^s.saved != 0 {
 		t.Errorf("%s%s. The saved writes are %b", s.trace.String(), s.violation, s.saved)
 	}
 }
@@ -93,5 +93,25 @@ func TestFollowerOnAnOldDiskMeetsAReplacedLeader(t *testing.T) {
 		s.a.noPeers = false
 		s.clientRead(s.a)
 		s.promote(s.c)
+	})
+}
+
+// The image has an entry that was never acknowledged, in the place of the leader's later write.
+func TestLeaderOnAnOldDiskHasAnotherEntry(t *testing.T) {
+	runScenario(t, func(s scenario) {
+		s.a.noPeers = true
+		s.write(s.a)
+		s.a.image = new(s.a.disk)
+		s.a.noMetasrv = true
+		s.promote(s.b)
+		s.a.noMetasrv, s.a.noPeers = false, false
+		s.wait(10)
+		s.b.noMetasrv = true
+		s.promote(s.a)
+		s.b.noMetasrv = false
+		s.wait(3)
+		s.a.noMetasrv = true
+		s.write(s.a)
+		s.setBackDisk(s.a)
 	})
 }
