@@ -7,7 +7,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/probe"
@@ -33,13 +32,9 @@ func New(env *ctl.Env) *cobra.Command {
 metasrv leadership over. It still votes. Only an admin may call this, and the metasrv leader must run with --auth.`,
 		Example: "  metactl auth require",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return env.WithClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				resp, err := metasrvpb.NewAuthClient(c).RequireAuth(ctx, &metasrvpb.RequireAuthRequest{Required: new(!off)})
-				if err != nil {
-					return err
-				}
-				return env.PrintResponse(resp, func(w *output.Printer) { printAuthRequired(w, !off) })
-			})
+			req := &metasrvpb.RequireAuthRequest{Required: new(!off)}
+			return ctl.PrintRPC(cmd.Context(), env, metasrvpb.NewAuthClient, metasrvpb.AuthClient.RequireAuth, req,
+				func(w *output.Printer, _ *metasrvpb.RequireAuthResponse) { printAuthRequired(w, !off) })
 		},
 	}
 	require.Flags().BoolVar(&off, "off", false, "let members without --auth serve clients again")

@@ -23,7 +23,8 @@ func NewToken(env *ctl.Env) *cobra.Command {
 		Short:   "List tokens with their roles, and when they expire",
 		Example: "  metactl token list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return env.WithClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error { return listTokens(ctx, env, c) })
+			req := &metasrvpb.ListTokensRequest{Header: env.ReadHeader()}
+			return ctl.PrintRPC(cmd.Context(), env, metasrvpb.NewAuthClient, metasrvpb.AuthClient.ListTokens, req, printTokens)
 		},
 	}
 	confirm := &cobra.Command{
@@ -33,7 +34,8 @@ func NewToken(env *ctl.Env) *cobra.Command {
 until each of them is revoked or confirmed. Look at "metactl token list" first, and revoke again what was revoked.`,
 		Example: "  metactl token confirm",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return env.WithClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error { return confirmTokens(ctx, env, c) })
+			req := &metasrvpb.ConfirmTokensRequest{}
+			return ctl.PrintRPC(cmd.Context(), env, metasrvpb.NewAuthClient, metasrvpb.AuthClient.ConfirmTokens, req, printConfirmedTokens)
 		},
 	}
 	return usage.Group("token", "Tokens of callers, and their roles", tokenCreateCommand(env), list, tokenRevokeCommand(env), confirm)
@@ -108,34 +110,24 @@ func createToken(ctx context.Context, env *ctl.Env, c *client.Client, req *metas
 	return env.Out.PrintBuffered(func(w *output.Printer) { w.Printf("%s\n", token) })
 }
 
-func listTokens(ctx context.Context, env *ctl.Env, c *client.Client) error {
-	resp, err := metasrvpb.NewAuthClient(c).ListTokens(ctx, &metasrvpb.ListTokensRequest{Header: env.ReadHeader()})
-	if err != nil {
-		return err
-	}
-	return env.PrintResponse(resp, func(w *output.Printer) {
-		g := output.NewGrid(w, "NAME", "ROLE", "NODE", "CREATED", "EXPIRES")
-		for _, t := range resp.Tokens {
-			node := output.EmptyCell
-			if t.NodeId != 0 {
-				node = output.Number(t.NodeId)
-			}
-			until := output.Date(t.ExpiresMs)
-			if auth.Expired(t, time.Now().UnixMilli()) {
-				until += " (expired)"
-			} else if t.ConfirmedRestoreMs != resp.Header.GetClusterRestoredAtMs() {
-				until += " (restored, not confirmed)"
-			}
-			g.Row(t.Name, auth.NameOf(t.Role), node, output.Date(t.CreatedMs), until)
+func printTokens(w *output.Printer, resp *metasrvpb.ListTokensResponse) {
+	g := output.NewGrid(w, "NAME", "ROLE", "NODE", "CREATED", "EXPIRES")
+	for _, t := range resp.Tokens {
+		node := output.EmptyCell
+		if t.NodeId != 0 {
+			node = output.Number(t.NodeId)
 		}
-		g.Flush()
-	})
+		until := output.Date(t.ExpiresMs)
+		if auth.Expired(t, time.Now().UnixMilli()) {
+			until += " (expired)"
+		} else if t.ConfirmedRestoreMs != resp.Header.GetClusterRestoredAtMs() {
+			until += " (restored, not confirmed)"
+		}
+		g.Row(t.Name, auth.NameOf(t.Role), node, output.Date(t.CreatedMs), until)
+	}
+	g.Flush()
 }
 
-func confirmTokens(ctx context.Context, env *ctl.Env, c *client.Client) error {
-	resp, err := metasrvpb.NewAuthClient(c).ConfirmTokens(ctx, &metasrvpb.ConfirmTokensRequest{})
-	if err != nil {
-		return err
-	}
-	return env.PrintResponse(resp, func(w *output.Printer) { w.Printf("confirmed %s\n", plural.Count(resp.Confirmed, "restored token")) })
+func printConfirmedTokens(w *output.Printer, resp *metasrvpb.ConfirmTokensResponse) {
+	w.Printf("confirmed %s\n", plural.Count(resp.Confirmed, "restored token"))
 }

@@ -33,13 +33,11 @@ On a terminal, the command asks before it revokes the last token of an admin.`,
 					return err
 				}
 			}
-			return env.WithClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				resp, err := metasrvpb.NewAuthClient(c).RevokeToken(ctx, &metasrvpb.RevokeTokenRequest{Name: name})
-				if err != nil {
-					return err
-				}
-				return env.PrintResponse(resp, func(w *output.Printer) { w.Printf("revoked the token %s\n", resp.Token.Name) })
-			})
+			req := &metasrvpb.RevokeTokenRequest{Name: name}
+			return ctl.PrintRPC(cmd.Context(), env, metasrvpb.NewAuthClient, metasrvpb.AuthClient.RevokeToken, req,
+				func(w *output.Printer, resp *metasrvpb.RevokeTokenResponse) {
+					w.Printf("revoked the token %s\n", resp.Token.Name)
+				})
 		},
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "don't ask before the last token of an admin is revoked")

@@ -30,9 +30,8 @@ func New(env *ctl.Env) *cobra.Command {
 		Short:   "Show one catalog",
 		Example: "  metactl catalog get greptime",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return env.WithClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				return getCatalog(ctx, env, c, args[0])
-			})
+			req := &metasrvpb.GetCatalogRequest{Header: env.ReadHeader(), CatalogName: args[0]}
+			return ctl.PrintRPC(cmd.Context(), env, metasrvpb.NewCatalogClient, metasrvpb.CatalogClient.GetCatalog, req, printCatalog)
 		},
 	}
 	cmd := usage.Group("catalog", "Catalogs, which hold schemas", list, get)
@@ -50,16 +49,10 @@ func listCatalogs(ctx context.Context, env *ctl.Env, c *client.Client) error {
 	})
 }
 
-func getCatalog(ctx context.Context, env *ctl.Env, c *client.Client, name string) error {
-	resp, err := c.Catalog().GetCatalog(ctx, &metasrvpb.GetCatalogRequest{Header: env.ReadHeader(), CatalogName: name})
-	if err != nil {
-		return err
-	}
-	return env.PrintResponse(resp, func(w *output.Printer) {
-		g := output.NewGrid(w, catalogColumns...)
-		addCatalogRows(g, resp.GetCatalog())
-		g.Flush()
-	})
+func printCatalog(w *output.Printer, resp *metasrvpb.GetCatalogResponse) {
+	g := output.NewGrid(w, catalogColumns...)
+	addCatalogRows(g, resp.GetCatalog())
+	g.Flush()
 }
 
 var catalogColumns = []string{"CATALOG", "CREATED"}
@@ -93,9 +86,10 @@ func NewSchema(env *ctl.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return env.WithClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				return getSchema(ctx, env, c, catalog, schema)
-			})
+			req := &metasrvpb.GetSchemaRequest{
+				Header: env.ReadHeader(), CatalogName: catalog, SchemaName: schema,
+			}
+			return ctl.PrintRPC(cmd.Context(), env, metasrvpb.NewCatalogClient, metasrvpb.CatalogClient.GetSchema, req, printSchema)
 		},
 	}
 	cmd := usage.Group("schema", "Schemas, which hold tables", list, get)
@@ -115,18 +109,10 @@ func listSchemas(ctx context.Context, env *ctl.Env, c *client.Client, catalog st
 	})
 }
 
-func getSchema(ctx context.Context, env *ctl.Env, c *client.Client, catalog, schema string) error {
-	resp, err := c.Catalog().GetSchema(ctx, &metasrvpb.GetSchemaRequest{
-		Header: env.ReadHeader(), CatalogName: catalog, SchemaName: schema,
-	})
-	if err != nil {
-		return err
-	}
-	return env.PrintResponse(resp, func(w *output.Printer) {
-		g := output.NewGrid(w, schemaColumns...)
-		addSchemaRows(g, resp.GetSchema())
-		g.Flush()
-	})
+func printSchema(w *output.Printer, resp *metasrvpb.GetSchemaResponse) {
+	g := output.NewGrid(w, schemaColumns...)
+	addSchemaRows(g, resp.GetSchema())
+	g.Flush()
 }
 
 var schemaColumns = []string{"CATALOG", "SCHEMA", "CREATED"}

@@ -3,7 +3,6 @@
 package configcmd
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strconv"
@@ -12,7 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/cmd/internal/cli"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
@@ -105,7 +103,9 @@ func New(env *ctl.Env) *cobra.Command {
 					return err
 				}
 			}
-			return env.WithClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error { return showConfig(ctx, env, c, only.name) })
+			req := &metasrvpb.GetConfigRequest{Header: env.ReadHeader()}
+			return ctl.PrintRPC(cmd.Context(), env, metasrvpb.NewClusterClient, metasrvpb.ClusterClient.GetConfig, req,
+				func(w *output.Printer, resp *metasrvpb.GetConfigResponse) { printConfig(w, resp, only.name) })
 		},
 	}
 	set := &cobra.Command{
@@ -172,26 +172,20 @@ func completeSettings(_ *cobra.Command, args []string, _ string) ([]string, cobr
 	return settingNames(), cobra.ShellCompDirectiveNoFileComp
 }
 
-// showConfig prints the setting with the name only, or all settings if only is empty. JSON always
+// printConfig prints the setting with the name only, or all settings if only is empty. JSON always
 // has the whole response.
-func showConfig(ctx context.Context, env *ctl.Env, c *client.Client, only string) error {
-	resp, err := c.Cluster().GetConfig(ctx, &metasrvpb.GetConfigRequest{Header: env.ReadHeader()})
-	if err != nil {
-		return err
-	}
-	return env.PrintResponse(resp, func(w *output.Printer) {
-		g := output.NewGrid(w)
-		describeSettings(resp, func(name, value string) {
-			switch {
-			case only != "" && only != name:
-			case w.Terminal:
-				g.Row(name, value)
-			default: // scripts may depend on this width
-				w.Printf("%-18s  %s\n", name, value)
-			}
-		})
-		g.Flush()
+func printConfig(w *output.Printer, resp *metasrvpb.GetConfigResponse, only string) {
+	g := output.NewGrid(w)
+	describeSettings(resp, func(name, value string) {
+		switch {
+		case only != "" && only != name:
+		case w.Terminal:
+			g.Row(name, value)
+		default: // scripts may depend on this width
+			w.Printf("%-18s  %s\n", name, value)
+		}
 	})
+	g.Flush()
 }
 
 // describeSettings calls row for each setting.

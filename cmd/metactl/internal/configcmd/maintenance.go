@@ -57,7 +57,8 @@ operators start go on. If maintenance mode is on already, the command changes th
 		Use: "status", Args: usage.NoArgs(), Short: "Show whether failover and repair work, and why not",
 		Example: "  metactl maintenance status",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return env.WithClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error { return showMaintenanceStatus(ctx, env, c) })
+			req := &metasrvpb.GetConfigRequest{Header: env.ReadHeader()}
+			return ctl.PrintRPC(cmd.Context(), env, metasrvpb.NewClusterClient, metasrvpb.ClusterClient.GetConfig, req, printMaintenanceStatus)
 		},
 	}
 	return usage.Group("maintenance", "Maintenance mode, in which failover and repair are off", on, off, status)
@@ -92,41 +93,30 @@ func beginMaintenance(ctx context.Context, env *ctl.Env, c *client.Client, reaso
 }
 
 func updateClusterConfig(ctx context.Context, env *ctl.Env, req *metasrvpb.ConfigureRequest, done string) error {
-	return env.WithClientTimeout(ctx, func(ctx context.Context, c *client.Client) error {
-		resp, err := c.Cluster().Configure(ctx, req)
-		if err != nil {
-			return err
-		}
-		return env.PrintResponse(resp, func(w *output.Printer) { w.Printf("%s\n", done) })
-	})
+	return ctl.PrintRPC(ctx, env, metasrvpb.NewClusterClient, metasrvpb.ClusterClient.Configure, req,
+		func(w *output.Printer, _ *metasrvpb.ConfigureResponse) { w.Printf("%s\n", done) })
 }
 
-func showMaintenanceStatus(ctx context.Context, env *ctl.Env, c *client.Client) error {
-	resp, err := c.Cluster().GetConfig(ctx, &metasrvpb.GetConfigRequest{Header: env.ReadHeader()})
-	if err != nil {
-		return err
+func printMaintenanceStatus(w *output.Printer, resp *metasrvpb.GetConfigResponse) {
+	m, failover := resp.GetConfig().GetMaintenance(), resp.GetFailover()
+	if m != nil {
+		w.Printf("maintenance mode is on since %s: %s\n", output.Date(m.SinceMs), m.Reason)
+	} else {
+		w.Printf("maintenance mode is off\n")
 	}
-	return env.PrintResponse(resp, func(w *output.Printer) {
-		m, failover := resp.GetConfig().GetMaintenance(), resp.GetFailover()
-		if m != nil {
-			w.Printf("maintenance mode is on since %s: %s\n", output.Date(m.SinceMs), m.Reason)
-		} else {
-			w.Printf("maintenance mode is off\n")
-		}
-		switch {
-		case failover == nil:
-			w.Printf("only the metasrv leader knows which datanodes have failed, and another member responded\n")
-			return
-		case m == nil && failover.Paused != "":
-			w.Printf("no region is given to another datanode: %s\n", failover.Paused)
-		case failover.Paused == "":
-			w.Printf("regions of failed datanodes are given to other datanodes\n")
-		}
-		if len(failover.FailedNodeIds) > 0 {
-			w.Printf("failed datanodes that lead regions: %s\n", strings.Trim(fmt.Sprint(failover.FailedNodeIds), "[]"))
-		}
-		if n := failover.RegionsWithoutLeader; n > 0 {
-			w.Printf("%s without a leader; see: metactl region list --problem\n", plural.Count(n, "region"))
-		}
-	})
+	switch {
+	case failover == nil:
+		w.Printf("only the metasrv leader knows which datanodes have failed, and another member responded\n")
+		return
+	case m == nil && failover.Paused != "":
+		w.Printf("no region is given to another datanode: %s\n", failover.Paused)
+	case failover.Paused == "":
+		w.Printf("regions of failed datanodes are given to other datanodes\n")
+	}
+	if len(failover.FailedNodeIds) > 0 {
+		w.Printf("failed datanodes that lead regions: %s\n", strings.Trim(fmt.Sprint(failover.FailedNodeIds), "[]"))
+	}
+	if n := failover.RegionsWithoutLeader; n > 0 {
+		w.Printf("%s without a leader; see: metactl region list --problem\n", plural.Count(n, "region"))
+	}
 }

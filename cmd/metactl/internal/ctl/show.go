@@ -3,8 +3,10 @@ package ctl
 import (
 	"context"
 
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 )
 
@@ -16,6 +18,24 @@ func (e *Env) renderer() output.Renderer {
 // PrintResponse prints a response in the format that --output selects.
 func (e *Env) PrintResponse(m proto.Message, text func(w *output.Printer)) error {
 	return e.renderer().Show(m, text)
+}
+
+// PrintRPC calls a method of a service within env.Timeout, and prints the response like
+// PrintResponse. For example, service is metasrvpb.NewStoreClient, and method is
+// metasrvpb.StoreClient.Txn.
+func PrintRPC[Service any, Request, Response proto.Message](
+	ctx context.Context, env *Env,
+	service func(grpc.ClientConnInterface) Service,
+	method func(Service, context.Context, Request, ...grpc.CallOption) (Response, error),
+	req Request, text func(*output.Printer, Response),
+) error {
+	return env.WithClientTimeout(ctx, func(ctx context.Context, c *client.Client) error {
+		resp, err := method(service(c), ctx, req)
+		if err != nil {
+			return err
+		}
+		return env.PrintResponse(resp, func(w *output.Printer) { text(w, resp) })
+	})
 }
 
 // PrintPagedList prints a list page by page. --timeout limits each page, not the whole list.

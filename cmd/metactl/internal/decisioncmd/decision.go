@@ -348,13 +348,8 @@ func NewRegionExplain(env *ctl.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return env.WithClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				resp, err := c.Scheduler().ExplainRegion(ctx, &metasrvpb.ExplainRegionRequest{Header: env.ReadHeader(), RegionId: id})
-				if err != nil {
-					return err
-				}
-				return env.PrintResponse(resp, func(w *output.Printer) { printRegionExplanation(w, resp) })
-			})
+			req := &metasrvpb.ExplainRegionRequest{Header: env.ReadHeader(), RegionId: id}
+			return ctl.PrintRPC(cmd.Context(), env, metasrvpb.NewSchedulerClient, metasrvpb.SchedulerClient.ExplainRegion, req, printRegionExplanation)
 		},
 	}
 }

@@ -70,9 +70,9 @@ func kvGetCommand(env *ctl.Env) *cobra.Command {
 			if req.Key, req.RangeEnd, err = r.bounds(args); err != nil {
 				return err
 			}
-			return env.WithClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				return kvGet(ctx, env, c, req, valuesOnly)
-			})
+			req.Header = env.ReadHeader()
+			return ctl.PrintRPC(cmd.Context(), env, metasrvpb.NewStoreClient, metasrvpb.StoreClient.Range, req,
+				func(w *output.Printer, resp *metasrvpb.RangeResponse) { printRangeResponse(w, resp, req, valuesOnly) })
 		},
 	}
 	r.addFlags(cmd)
@@ -83,21 +83,14 @@ func kvGetCommand(env *ctl.Env) *cobra.Command {
 	return cmd
 }
 
-func kvGet(ctx context.Context, env *ctl.Env, c *client.Client, req *metasrvpb.RangeRequest, valuesOnly bool) error {
-	req.Header = env.ReadHeader()
-	resp, err := c.Store().Range(ctx, req)
-	if err != nil {
-		return err
+func printRangeResponse(w *output.Printer, resp *metasrvpb.RangeResponse, req *metasrvpb.RangeRequest, valuesOnly bool) {
+	if req.CountOnly {
+		w.Printf("%d\n", resp.Count)
+		return
 	}
-	return env.PrintResponse(resp, func(w *output.Printer) {
-		if req.CountOnly {
-			w.Printf("%d\n", resp.Count)
-			return
-		}
-		for _, pair := range resp.Kvs {
-			printKeyValue(w, pair, req.KeysOnly, valuesOnly)
-		}
-	})
+	for _, pair := range resp.Kvs {
+		printKeyValue(w, pair, req.KeysOnly, valuesOnly)
+	}
 }
 
 // printKeyValue prints the key and the value on separate lines.
@@ -178,13 +171,7 @@ func kvDelCommand(env *ctl.Env) *cobra.Command {
 			if req.Key, req.RangeEnd, err = r.bounds(args); err != nil {
 				return err
 			}
-			return env.WithClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				resp, err := c.Store().DeleteRange(ctx, req)
-				if err != nil {
-					return err
-				}
-				return env.PrintResponse(resp, func(w *output.Printer) { printDeleteResponse(w, resp) })
-			})
+			return ctl.PrintRPC(cmd.Context(), env, metasrvpb.NewStoreClient, metasrvpb.StoreClient.DeleteRange, req, printDeleteResponse)
 		},
 	}
 	r.addFlags(cmd)
@@ -272,13 +259,7 @@ A comparison is mod("KEY"), create("KEY"), version("KEY") or value("KEY"), then 
 			if err != nil {
 				return err
 			}
-			return env.WithClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				resp, err := c.Store().Txn(ctx, req)
-				if err != nil {
-					return err
-				}
-				return env.PrintResponse(resp, func(w *output.Printer) { printTxnResponse(w, resp) })
-			})
+			return ctl.PrintRPC(cmd.Context(), env, metasrvpb.NewStoreClient, metasrvpb.StoreClient.Txn, req, printTxnResponse)
 		},
 	}
 }

@@ -226,13 +226,10 @@ A working member with a higher --leader-priority takes the leadership back after
 			if len(args) == 1 {
 				req.Id = args[0]
 			}
-			return env.WithClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				resp, err := c.Maintenance().TransferLeadership(ctx, req)
-				if err != nil {
-					return err
-				}
-				return env.PrintResponse(resp, func(w *output.Printer) { w.Printf("member %s is the metasrv leader\n", resp.Id) })
-			})
+			return ctl.PrintRPC(cmd.Context(), env, metasrvpb.NewMaintenanceClient, metasrvpb.MaintenanceClient.TransferLeadership, req,
+				func(w *output.Printer, resp *metasrvpb.TransferLeadershipResponse) {
+					w.Printf("member %s is the metasrv leader\n", resp.Id)
+				})
 		},
 	}
 }

@@ -84,13 +84,11 @@ func nodeUndrainCommand(env *ctl.Env) *cobra.Command {
 				return err
 			}
 			env.Completion = await.Undrain(id)
-			return env.WithClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				resp, err := c.Cluster().UndrainNode(ctx, &metasrvpb.UndrainNodeRequest{NodeId: id})
-				if err != nil {
-					return err
-				}
-				return env.PrintResponse(resp, func(w *output.Printer) { w.Printf("node %d gets replicas again\n", id) })
-			})
+			req := &metasrvpb.UndrainNodeRequest{NodeId: id}
+			return ctl.PrintRPC(cmd.Context(), env, metasrvpb.NewClusterClient, metasrvpb.ClusterClient.UndrainNode, req,
+				func(w *output.Printer, _ *metasrvpb.UndrainNodeResponse) {
+					w.Printf("node %d gets replicas again\n", id)
+				})
 		},
 	})
 }

@@ -44,7 +44,8 @@ over, the current writer goes on. If a writer fails, metasrv elects another one 
 			}
 			req := &metasrvpb.ElectGroupWriterRequest{Group: args[0], NodeId: id, LoseWrites: loseWrites}
 			env.Completion = await.Writer(req.Group, id)
-			return env.WithClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error { return electGroupWriter(ctx, env, c, req) })
+			return ctl.PrintRPC(cmd.Context(), env, metasrvpb.NewClusterClient, metasrvpb.ClusterClient.ElectGroupWriter, req,
+				func(w *output.Printer, resp *metasrvpb.ElectGroupWriterResponse) { printElection(w, resp, req) })
 		},
 	}
 	elect.Flags().BoolVar(&loseWrites, "lose-writes", false,
@@ -116,16 +117,10 @@ func groupNodesText(s *metasrvpb.GroupStatus) string {
 	return strings.Join(nodes, ", ")
 }
 
-func electGroupWriter(ctx context.Context, env *ctl.Env, c *client.Client, req *metasrvpb.ElectGroupWriterRequest) error {
-	resp, err := c.Cluster().ElectGroupWriter(ctx, req)
-	if err != nil {
-		return err
+func printElection(w *output.Printer, resp *metasrvpb.ElectGroupWriterResponse, req *metasrvpb.ElectGroupWriterRequest) {
+	if successor := resp.GetGroup().GetSuccessor(); successor != nil {
+		w.Printf("group %s is being handed over to node %d; see: metactl group list\n", req.Group, successor.GetId())
+		return
 	}
-	return env.PrintResponse(resp, func(w *output.Printer) {
-		if successor := resp.GetGroup().GetSuccessor(); successor != nil {
-			w.Printf("group %s is being handed over to node %d; see: metactl group list\n", req.Group, successor.GetId())
-			return
-		}
-		w.Printf("node %d is the writer of group %s under epoch %d\n", req.NodeId, req.Group, resp.GetGroup().GetStatus().GetEpoch())
-	})
+	w.Printf("node %d is the writer of group %s under epoch %d\n", req.NodeId, req.Group, resp.GetGroup().GetStatus().GetEpoch())
 }

@@ -167,13 +167,9 @@ func procedureGetCommand(env *ctl.Env) *cobra.Command {
 			if env.Wait.On {
 				return awaitProcedure(cmd.Context(), env, id, false)
 			}
-			return env.WithClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				resp, err := c.Cluster().GetProcedure(ctx, &metasrvpb.GetProcedureRequest{Header: env.ReadHeader(), ProcedureId: id})
-				if err != nil {
-					return err
-				}
-				return env.PrintResponse(resp, func(w *output.Printer) { printProcedure(w, resp.Procedure) })
-			})
+			req := &metasrvpb.GetProcedureRequest{Header: env.ReadHeader(), ProcedureId: id}
+			return ctl.PrintRPC(cmd.Context(), env, metasrvpb.NewClusterClient, metasrvpb.ClusterClient.GetProcedure, req,
+				func(w *output.Printer, resp *metasrvpb.GetProcedureResponse) { printProcedure(w, resp.Procedure) })
 		},
 	}
 	return change.WithWait(env, untilProcedureEnds, cmd)

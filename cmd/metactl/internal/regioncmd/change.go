@@ -1,13 +1,11 @@
 package regioncmd
 
 import (
-	"context"
 	"fmt"
 
 	"github.com/spf13/cobra"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/complete"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/describe"
@@ -30,13 +28,8 @@ func regionGetCommand(env *ctl.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return env.WithClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				resp, err := c.Cluster().GetRegion(ctx, &metasrvpb.GetRegionRequest{Header: env.ReadHeader(), RegionId: id})
-				if err != nil {
-					return err
-				}
-				return env.PrintResponse(resp, func(w *output.Printer) { printRegion(w, resp) })
-			})
+			req := &metasrvpb.GetRegionRequest{Header: env.ReadHeader(), RegionId: id}
+			return ctl.PrintRPC(cmd.Context(), env, metasrvpb.NewClusterClient, metasrvpb.ClusterClient.GetRegion, req, printRegion)
 		},
 	}
 }

@@ -41,13 +41,9 @@ func schedulerRuleCommand(env *ctl.Env) *cobra.Command {
 }
 
 func listRules(ctx context.Context, env *ctl.Env) error {
-	return env.WithClientTimeout(ctx, func(ctx context.Context, c *client.Client) error {
-		resp, err := c.Scheduler().GetScheduler(ctx, &metasrvpb.GetSchedulerRequest{Header: env.ReadHeader()})
-		if err != nil {
-			return err
-		}
-		return env.PrintResponse(resp, func(w *output.Printer) { printPlacementRules(w, resp.Settings) })
-	})
+	req := &metasrvpb.GetSchedulerRequest{Header: env.ReadHeader()}
+	return ctl.PrintRPC(ctx, env, metasrvpb.NewSchedulerClient, metasrvpb.SchedulerClient.GetScheduler, req,
+		func(w *output.Printer, resp *metasrvpb.GetSchedulerResponse) { printPlacementRules(w, resp.Settings) })
 }
 
 func ruleSetCommand(env *ctl.Env) *cobra.Command {

@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/cmd/internal/cli"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/describe"
@@ -68,13 +67,8 @@ PLANNED is when the policy has last looked for changes, and WANTED is how many i
 PROPOSED ones wait for a review, and WAITING ones for the limits.`,
 		Example: "  metactl scheduler status",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return env.WithClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				resp, err := c.Scheduler().GetScheduler(ctx, &metasrvpb.GetSchedulerRequest{Header: env.ReadHeader()})
-				if err != nil {
-					return err
-				}
-				return env.PrintResponse(resp, func(w *output.Printer) { printSchedulerStatus(w, resp) })
-			})
+			req := &metasrvpb.GetSchedulerRequest{Header: env.ReadHeader()}
+			return ctl.PrintRPC(cmd.Context(), env, metasrvpb.NewSchedulerClient, metasrvpb.SchedulerClient.GetScheduler, req, printSchedulerStatus)
 		},
 	}
 }
@@ -291,11 +285,6 @@ Drains, repairs and balancing share one budget of copies and bandwidth. The data
 func configureScheduler(
 	ctx context.Context, env *ctl.Env, req *metasrvpb.ConfigureSchedulerRequest, show func(*output.Printer, *metasrvpb.SchedulerSettings),
 ) error {
-	return env.WithClientTimeout(ctx, func(ctx context.Context, c *client.Client) error {
-		resp, err := c.Scheduler().ConfigureScheduler(ctx, req)
-		if err != nil {
-			return err
-		}
-		return env.PrintResponse(resp, func(w *output.Printer) { show(w, resp.GetSettings()) })
-	})
+	return ctl.PrintRPC(ctx, env, metasrvpb.NewSchedulerClient, metasrvpb.SchedulerClient.ConfigureScheduler, req,
+		func(w *output.Printer, resp *metasrvpb.ConfigureSchedulerResponse) { show(w, resp.GetSettings()) })
 }
