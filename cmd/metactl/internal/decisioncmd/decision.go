@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -148,7 +147,7 @@ MEASURED is what came of it. The spread says how unevenly all datanodes are used
 INSTEAD has the best other changes. A gain of 90% means that the change would have gained 90% of what the decision gains.`,
 		Example: "  metactl decision get 12",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := parseDecisionID(args[0])
+			id, err := parse.PositiveID("decision", args[0])
 			if err == nil && env.Wait.On {
 				err = change.WaitFor(cmd.Context(), env, await.Decision(id))
 			}
@@ -302,7 +301,7 @@ func decisionReviewCommand(env *ctl.Env, verb, short string, getenv func(string)
 		Use: verb + " ID", Args: usage.Args(cobra.ExactArgs(1), decisionArgHelp), Short: short,
 		Example: fmt.Sprintf("  metactl decision %s 12 --reason 'after the release'", verb),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if req.DecisionId, err = parseDecisionID(args[0]); err != nil {
+			if req.DecisionId, err = parse.PositiveID("decision", args[0]); err != nil {
 				return err
 			}
 			if req.Reviewer == "" {
@@ -324,14 +323,6 @@ func decisionReviewCommand(env *ctl.Env, verb, short string, getenv func(string)
 	cmd.Flags().StringVar(&req.Reviewer, "by", cmp.Or(getenv("USER"), getenv("LOGNAME"), "metactl"), "`NAME` who reviews the decision (environment: USER)")
 	cmd.Flags().StringVar(&req.Review, "reason", "", "`TEXT` reason, which is shown with the decision")
 	return cmd
-}
-
-func parseDecisionID(s string) (uint64, error) {
-	id, err := strconv.ParseUint(s, 10, 64)
-	if err != nil || id == 0 {
-		return 0, usage.Errorf("%q is not the id of a decision, which is a number", s)
-	}
-	return id, nil
 }
 
 // NewRegionExplain returns the command "metactl region explain".

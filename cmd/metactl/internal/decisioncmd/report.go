@@ -10,6 +10,7 @@ import (
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/parse"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/usage"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -26,7 +27,7 @@ done:     the platform has acted
 refused:  the platform has not acted, and won't`,
 		Example: "  metactl decision report 12 accepted\n  metactl decision report 12 refused --reason 'no quota'",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if req.DecisionId, err = parseDecisionID(args[0]); err != nil {
+			if req.DecisionId, err = parse.PositiveID("decision", args[0]); err != nil {
 				return err
 			}
 			req.Outcome = metasrvpb.DecisionOutcome(metasrvpb.DecisionOutcome_value["DECISION_OUTCOME_"+strings.ToUpper(args[1])])

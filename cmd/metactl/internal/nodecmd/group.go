@@ -3,7 +3,6 @@ package nodecmd
 import (
 	"context"
 	"fmt"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -14,6 +13,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/describe"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/parse"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/usage"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -38,9 +38,9 @@ read-only. A * marks nodes that have all acknowledged writes. Only one of them c
 over, the current writer goes on. If a writer fails, metasrv elects another one automatically.`,
 		Example: "  metactl group elect shard-1 5",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := strconv.ParseUint(args[1], 10, 64)
+			id, err := parse.NodeID(args[1])
 			if err != nil {
-				return usage.Errorf("%q is not the id of a node, which is a number", args[1])
+				return err
 			}
 			req := &metasrvpb.ElectGroupWriterRequest{Group: args[0], NodeId: id, LoseWrites: loseWrites}
 			env.Completion = await.Writer(req.Group, id)

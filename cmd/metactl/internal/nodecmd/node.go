@@ -7,7 +7,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -17,6 +16,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/describe"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/loadcmd"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/parse"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/stopcmd"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/usage"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -47,9 +47,9 @@ func New(env *ctl.Env) *cobra.Command {
 		Example:           "  metactl node get 3",
 		ValidArgsFunction: complete.Nodes(env),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := strconv.ParseUint(args[0], 10, 64)
+			id, err := parse.NodeID(args[0])
 			if err != nil {
-				return usage.Errorf("%q is not the id of a node, which is a number", args[0])
+				return err
 			}
 			return env.WithClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				return getNode(ctx, env, c, id)

@@ -64,6 +64,15 @@ func NodeID(s string) (uint64, error) {
 	return id, nil
 }
 
+// PositiveID parses an id that can't be 0. noun names its object, such as "decision".
+func PositiveID(noun, s string) (uint64, error) {
+	id, err := strconv.ParseUint(s, 10, 64)
+	if err != nil || id == 0 {
+		return 0, usage.Errorf("%q is not the id of a %s, which is a number", s, noun)
+	}
+	return id, nil
+}
+
 // RegionArgHelp describes the argument that RegionID accepts.
 const RegionArgHelp = "the id of a region, as metactl region list shows it: 1024/0"
 

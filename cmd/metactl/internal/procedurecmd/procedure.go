@@ -5,7 +5,6 @@ package procedurecmd
 import (
 	"context"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -160,7 +159,7 @@ func procedureGetCommand(env *ctl.Env) *cobra.Command {
 		Short:   "Show the progress and the problems of a procedure",
 		Example: "  metactl procedure get 5 --wait",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := parseProcedureID(args[0])
+			id, err := parse.PositiveID("procedure", args[0])
 			if err != nil {
 				return err
 			}
@@ -231,7 +230,7 @@ parts of the procedure are cancelled too. Parts that have ended are not undone.
 As soon as a region has its new leader, or has been replaced, the procedure can't be undone. It then ends within seconds.`,
 		Example: "  metactl procedure cancel 5",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := parseProcedureID(args[0])
+			id, err := parse.PositiveID("procedure", args[0])
 			if err != nil {
 				return err
 			}
@@ -253,12 +252,4 @@ As soon as a region has its new leader, or has been replaced, the procedure can'
 	}
 	cmd.Flags().StringVar(&req.Reason, "reason", "", "`TEXT` reason, which is shown with the procedure")
 	return change.WithWait(env, "the changes are undone", cmd)
-}
-
-func parseProcedureID(s string) (uint64, error) {
-	id, err := strconv.ParseUint(s, 10, 64)
-	if err != nil || id == 0 {
-		return 0, usage.Errorf("%q is not the id of a procedure, which is a number", s)
-	}
-	return id, nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/describe"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/parse"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/usage"
 	"github.com/metasrv/metasrv/internal/plural"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -57,8 +58,8 @@ datanodes keep the replicas of unknown tables.
 replicas of unknown tables are dropped. That can't be undone or interrupted, so look at "metactl quarantine show" first.`,
 		Example: "  metactl quarantine end 4830896148323016013",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if req.ClusterId, err = strconv.ParseUint(args[0], 10, 64); err != nil || req.ClusterId == 0 {
-				return usage.Errorf("%q is not the id of a cluster, which is a number", args[0])
+			if req.ClusterId, err = parse.PositiveID("cluster", args[0]); err != nil {
+				return err
 			}
 			if len(tables) > 0 && !req.AcceptDataLoss {
 				return usage.Errorf("--table needs --accept-data-loss")
