@@ -101,20 +101,18 @@ func TestStandingProcedureIsANotice(t *testing.T) {
 // one notice, although two ports use it, and the CA has one for all members.
 func TestEndingCertificatesAreNotices(t *testing.T) {
 	ca := certstest.New(t)
-	stores := func(id string) map[string]*certs.Store {
-		store := certstest.Open(t, ca.Member(id))
-		return map[string]*certs.Store{"client": store, "peer": store}
-	}
-	ofM1, ofM2 := stores("m1"), stores("m2")
-	own, _ := ofM1["client"].Validity()
-	if got := monitor.CertificateNotices(ofM1, "m1", own.From); len(got) != 0 {
+	store := certstest.Open(t, ca.Member("m1"))
+	own, _ := store.Validity()
+	m := startLeader(t)
+	m.monitor.Certificates = map[string]*certs.Store{"client": store, "peer": store}
+	if got := m.monitor.Notices(own.From); len(got) != 0 {
 		t.Errorf("new certificates: %q", got)
 	}
 	late := own.Until.Add(-time.Second)
-	m := startLeader(t)
-	m.monitor.Certificates = ofM1
+	other, authority := certstest.Open(t, ca.Member("m2")).Validity()
+	ports := []string{"client", "peer"}
 	m.node.mu.Lock()
-	m.node.otherNotices = health.Texts(monitor.CertificateNotices(ofM2, "m2", late))
+	m.node.otherNotices = health.Texts([]health.Problem{health.CertificateExpires("m2", ports, other.Until), health.CAExpires(ports, authority.Until)})
 	m.node.mu.Unlock()
 	ending := health.Texts(m.monitor.Notices(late))
 	if len(ending) != 3 || !strings.HasPrefix(ending[0], "the certificate of member m1 for its client and peer ports ends at ") ||

@@ -134,12 +134,8 @@ func readValidities(stores map[string]*certs.Store) map[string]certificateValidi
 	return byPort
 }
 
-// CertificateNotices returns a warning for each member or CA certificate that expires soon. stores
-// is keyed by port name. Certificates with the same expiry time share one warning.
-func CertificateNotices(stores map[string]*certs.Store, memberID string, now time.Time) []health.Problem {
-	return certificateNotices(&snapshot{now: now, id: memberID, certificates: readValidities(stores)})
-}
-
+// certificateNotices returns a warning for each member or CA certificate that expires soon.
+// Certificates with the same expiry time share one warning.
 func certificateNotices(s *snapshot) (notices []health.Problem) {
 	own, cas := map[time.Time][]string{}, map[time.Time][]string{}
 	for _, port := range slices.Sorted(maps.Keys(s.certificates)) {
