@@ -3,8 +3,12 @@ package main
 import (
 	"fmt"
 	"strconv"
-	"strings"
 	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
+
+	"github.com/metasrv/metasrv/internal/plural"
 )
 
 // throughputTableHeading is the heading row of the printed results.
@@ -20,16 +24,12 @@ func formatWriteResult(writers int, d loadResult, best float64) string {
 	}
 	text += fmt.Sprintf(", write p50 %s, p99 %s", formatDuration(d.latency.Quantile(0.5)), formatDuration(d.latency.Quantile(0.99)))
 	if d.refused > 0 {
-		text += fmt.Sprintf("; %s writes got a 503 and came back later", formatThousands(d.refused))
+		text += fmt.Sprintf("; %s writes got a 503 and came back later", humanize.Comma(int64(d.refused)))
 	}
 	if d.failed > 0 {
-		text += fmt.Sprintf("; %s writes failed", formatThousands(d.failed))
+		text += fmt.Sprintf("; %s writes failed", humanize.Comma(int64(d.failed)))
 	}
-	name := "writers"
-	if writers == 1 {
-		name = "writer"
-	}
-	return fmt.Sprintf("| %d %s | %s | |\n", writers, name, text)
+	return fmt.Sprintf("| %s | %s | |\n", plural.Count(writers, "writer"), text)
 }
 
 // formatQueryResults formats all query benchmark results as one Markdown table row.
@@ -42,20 +42,11 @@ func formatQueryResults(readers []int, results []loadResult) string {
 		medians = append(medians, strconv.FormatInt(d.latency.Quantile(0.5).Milliseconds(), 10))
 		failed += d.refused + d.failed
 	}
-	text := fmt.Sprintf("%s queries/s; p50 %s ms", joinWithAnd(rates), joinWithAnd(medians))
+	text := fmt.Sprintf("%s queries/s; p50 %s ms", english.WordSeries(rates, "and"), english.WordSeries(medians, "and"))
 	if failed > 0 {
-		text += fmt.Sprintf("; %s queries failed", formatThousands(failed))
+		text += fmt.Sprintf("; %s queries failed", humanize.Comma(int64(failed)))
 	}
-	return fmt.Sprintf("| %s readers of an average over %d rows | %s | |\n", joinWithAnd(counts), rowsPerQuery, text)
-}
-
-// joinWithAnd joins values as in "1, 8 and 64".
-func joinWithAnd(values []string) string {
-	last := len(values) - 1
-	if last == 0 {
-		return values[0]
-	}
-	return strings.Join(values[:last], ", ") + " and " + values[last]
+	return fmt.Sprintf("| %s readers of an average over %d rows | %s | |\n", english.WordSeries(counts, "and"), rowsPerQuery, text)
 }
 
 // formatRate returns a rate with three significant digits, such as "46,100".
@@ -64,16 +55,7 @@ func formatRate(rate float64) string {
 	for rate/unit >= 1000 {
 		unit *= 10
 	}
-	return formatThousands(int(rate/unit+0.5) * int(unit))
-}
-
-// formatThousands returns a number with commas, such as "1,234,567".
-func formatThousands(n int) string {
-	digits := strconv.Itoa(n)
-	for i := len(digits) - 3; i > 0; i -= 3 {
-		digits = digits[:i] + "," + digits[i:]
-	}
-	return digits
+	return humanize.Comma(int64(rate/unit+0.5) * int64(unit))
 }
 
 // formatDuration formats d like "40 ms" or "1.3 s".
