@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -98,12 +99,8 @@ var errDecisionTimeout = errors.New("no decision before the next heartbeat is du
 
 // isFatalToStream reports whether err is fatal to the heartbeat stream.
 func isFatalToStream(err error) bool {
-	for _, final := range []error{metasrv.ErrNotLeader, metasrv.ErrStaleTerm, metasrv.ErrStaleIncarnation, metasrv.ErrStreamReplaced} {
-		if errors.Is(err, final) {
-			return true
-		}
-	}
-	return false
+	final := []error{metasrv.ErrNotLeader, metasrv.ErrStaleTerm, metasrv.ErrStaleIncarnation, metasrv.ErrStreamReplaced}
+	return slices.ContainsFunc(final, func(target error) bool { return errors.Is(err, target) })
 }
 
 // decideAfterBarrier waits for a read barrier, and then computes the node's lease and instructions.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -96,12 +97,8 @@ func (f files) call(ctx context.Context, name string, request func(context.Conte
 }
 
 func isPermanent(err error) bool {
-	for _, permanent := range []error{fs.ErrNotExist, fs.ErrPermission, fs.ErrInvalid, syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, syscall.ENOTDIR} {
-		if errors.Is(err, permanent) {
-			return true
-		}
-	}
-	return false
+	permanent := []error{fs.ErrNotExist, fs.ErrPermission, fs.ErrInvalid, syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, syscall.ENOTDIR}
+	return slices.ContainsFunc(permanent, func(target error) bool { return errors.Is(err, target) })
 }
 
 func (f files) put(ctx context.Context, name string, content []byte) error {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -128,10 +129,7 @@ func (b *simulatedNodes) stopHeartbeats() {
 // describeRegistrations describes the node registrations that remain in the cluster after the
 // benchmark.
 func (b *simulatedNodes) describeRegistrations() string {
-	ids := make([]uint64, 0, len(b.tasks))
-	for id := range b.tasks {
-		ids = append(ids, id)
-	}
+	ids := slices.Collect(maps.Keys(b.tasks))
 	return fmt.Sprintf("the registrations of simulated datanodes %d to %d", slices.Min(ids), slices.Max(ids))
 }
 

@@ -1,6 +1,7 @@
 package autoadmin
 
 import (
+	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -67,12 +68,7 @@ func (m *roundState) hasAutoRelief() bool {
 
 // liveNodeIndex returns the index of the given node in m.nodes, or -1 if it is not live.
 func (m *roundState) liveNodeIndex(node uint64) int {
-	for i, n := range m.nodes {
-		if n.ID == node && n.Live {
-			return i
-		}
-	}
-	return -1
+	return slices.IndexFunc(m.nodes, func(n balance.Node) bool { return n.ID == node && n.Live })
 }
 
 // isMoveOrTransfer reports whether d moves a replica or transfers a region's leadership.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
@@ -159,10 +160,5 @@ func (f *faultInjector) describeUnderReplicated(ctx context.Context) string {
 // isOnFaultyNode reports whether replica p is on a datanode with a lasting fault. The caller holds
 // lastingMu.
 func (f *faultInjector) isOnFaultyNode(p *metasrvpb.Replica) bool {
-	for _, l := range f.lasting {
-		if l.node.ID == p.GetPeer().GetId() {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(f.lasting, func(l lastingFault) bool { return l.node.ID == p.GetPeer().GetId() })
 }

@@ -1,7 +1,9 @@
 package linear
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/anishathalye/porcupine"
@@ -80,12 +82,7 @@ type KVResponse struct {
 
 // MayWrite reports whether the operation can change anything.
 func (c *KVCall) MayWrite() bool {
-	for _, a := range append(c.Then[:len(c.Then):len(c.Then)], c.Else...) {
-		if a.Put || a.Delete || a.Move {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(slices.Concat(c.Then, c.Else), func(a KVAction) bool { return a.Put || a.Delete || a.Move })
 }
 
 // executedBranch returns the actions of the branch that was executed.
@@ -153,15 +150,7 @@ func (c *KVCall) UpdateCachedValues(before KVState, response KVResponse) KVState
 }
 
 func (a *KVResponse) equal(b *KVResponse) bool {
-	if a.Else != b.Else || len(a.Found) != len(b.Found) {
-		return false
-	}
-	for i := range a.Found {
-		if a.Found[i] != b.Found[i] {
-			return false
-		}
-	}
-	return true
+	return a.Else == b.Else && slices.Equal(a.Found, b.Found)
 }
 
 // didModifyStore reports whether response shows that c modified the store.
