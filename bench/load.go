@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -74,9 +75,7 @@ func runLoad(ctx context.Context, args []string, out io.Writer) error {
 }
 
 func (l *loadGenerator) connect() error {
-	if l.conns == 0 {
-		l.conns = loadgen.DefaultConns(l.clients)
-	}
+	l.conns = cmp.Or(l.conns, loadgen.DefaultConns(l.clients))
 	for range l.conns {
 		conn, err := grpc.NewClient("passthrough:///"+l.addr, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
 		if err != nil {

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -245,9 +246,7 @@ func NewHeartbeatTask(c *Client, cfg HeartbeatConfig) *HeartbeatTask {
 	info.KeepsLeases = cfg.Keeper != nil || cfg.GroupKeeper != nil
 	cfg.NodeInfo = info
 	cfg.Peer = proto.CloneOf(cfg.Peer)
-	if cfg.Interval == 0 {
-		cfg.Interval = DefaultHeartbeatInterval
-	}
+	cfg.Interval = cmp.Or(cfg.Interval, DefaultHeartbeatInterval)
 	if cfg.Logger == nil {
 		cfg.Logger = c.cfg.Logger
 	}

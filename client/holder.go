@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -61,9 +62,7 @@ type Holder struct {
 // OpenHolder opens a Holder, a self-renewing session for locks and elections. The caller must close
 // it.
 func (c *Client) OpenHolder(ctx context.Context, cfg HolderConfig) (*Holder, error) {
-	if cfg.TTL == 0 {
-		cfg.TTL = DefaultHolderTTL
-	}
+	cfg.TTL = cmp.Or(cfg.TTL, DefaultHolderTTL)
 	sent := newRenewalTime()
 	r, err := c.Locks().OpenHolder(ctx, &metasrvpb.OpenHolderRequest{TtlMs: uint64(max(0, cfg.TTL.Milliseconds())), Name: cfg.Name})
 	if err != nil {

@@ -36,9 +36,7 @@ var policies = []Policy{
 // PolicyByName returns the policy with the given name. An empty name means the default policy. If
 // the name is unknown, PolicyByName returns ErrInvalidArgument with the known names.
 func PolicyByName(name string) (Policy, error) {
-	if name == "" {
-		name = PolicyDefault
-	}
+	name = cmp.Or(name, PolicyDefault)
 	for _, p := range policies {
 		if p.name == name {
 			return p, nil

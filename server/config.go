@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -293,10 +294,7 @@ func readAuthorization(file string) (string, error) {
 }
 
 func (c *Config) advertisedRaftAddr() string {
-	if c.AdvertiseRaftAddr != "" {
-		return c.AdvertiseRaftAddr
-	}
-	return c.RaftAddr
+	return cmp.Or(c.AdvertiseRaftAddr, c.RaftAddr)
 }
 
 // ParseInitialCluster parses a list of members in the form "id=raft-addr,id=raft-addr".

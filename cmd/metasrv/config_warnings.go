@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"regexp"
@@ -56,9 +57,7 @@ func suspiciousValueWarning(flag *pflag.Flag, value string) string {
 // client address that other machines can't reach. Otherwise it returns "".
 func loopbackAddrWarning(cfg *server.Config) string {
 	isLocal := func(advertised, listen string) bool {
-		if advertised == "" {
-			advertised = listen
-		}
+		advertised = cmp.Or(advertised, listen)
 		host, _, _ := net.SplitHostPort(advertised)
 		return host == "localhost" || net.ParseIP(host).IsLoopback()
 	}

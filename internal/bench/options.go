@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"time"
@@ -75,9 +76,7 @@ func (o *Options) validateAndSetDefaults() error {
 	case o.ReadLevel != "" && o.ReadLevel != ReadLevelLinearizable && o.ReadLevel != ReadLevelStale:
 		return optionErrorf("--read-level is %q; it can be linearizable or stale", o.ReadLevel)
 	}
-	if o.Conns == 0 {
-		o.Conns = loadgen.DefaultConns(o.Clients)
-	}
+	o.Conns = cmp.Or(o.Conns, loadgen.DefaultConns(o.Clients))
 	switch o.Members {
 	case "":
 		o.Members = MembersLeader

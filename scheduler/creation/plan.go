@@ -219,9 +219,7 @@ func newCreateTableCommand(
 		WallTimeMs:        time.Now().UnixMilli(),
 		Commit:            legacy,
 	}
-	if command.CreationTimeoutMs == 0 {
-		command.CreationTimeoutMs = uint64(defaultCreationTimeout.Milliseconds())
-	}
+	command.CreationTimeoutMs = cmp.Or(command.CreationTimeoutMs, uint64(defaultCreationTimeout.Milliseconds()))
 	// Allocate regions and replicas in slabs, because a table can have many of them.
 	var planned wire.Slab[storagepb.PlannedRegion]
 	var replicas wire.Slab[storagepb.PlannedReplica]

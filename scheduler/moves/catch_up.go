@@ -1,6 +1,7 @@
 package moves
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -103,10 +104,7 @@ func (d *Loop) stuckReason(obs *clusterSnapshot, region *storagepb.RegionRecord,
 		idle = d.Timers.Update(key, uint64(obs.Node(node).Incarnation)+report.LogSequence+report.Size+report.Rows, idle)
 	}
 	refusal := d.Tracker.RepeatedInstructionError(node, metasrv.RegionID(region.RegionId), id)
-	limit := d.repairDelay()
-	if limit == 0 {
-		limit = defaultStallTimeout
-	}
+	limit := cmp.Or(d.repairDelay(), defaultStallTimeout)
 	if isNew && !reported {
 		limit = d.Tracker.InstructionTimeout(node, replicaCreationTimeoutFactor*d.Tracker.Config().DownAfter, obs.Now)
 	}

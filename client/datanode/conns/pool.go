@@ -4,6 +4,7 @@
 package conns
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -88,9 +89,7 @@ func (c *conn) close() error {
 
 // New returns an empty pool.
 func New(c Config) *Pool {
-	if c.IdleTimeout == 0 {
-		c.IdleTimeout = 5 * time.Minute
-	}
+	c.IdleTimeout = cmp.Or(c.IdleTimeout, 5*time.Minute)
 	defaults := []grpc.DialOption{
 		// Reconnect quickly, because a restarted node may soon lead again.
 		grpc.WithConnectParams(grpc.ConnectParams{

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -89,9 +90,7 @@ func convertHelpForManPages(cmd *cobra.Command, done map[*pflag.Flag]bool) {
 			examples = append(examples, first)
 		}
 	}
-	if cmd.Example == "" {
-		cmd.Example = strings.Join(examples, "\n")
-	}
+	cmd.Example = cmp.Or(cmd.Example, strings.Join(examples, "\n"))
 }
 
 // manPageFlag returns a copy of f that cobra renders as --data-dir=FOLDER, with the default after

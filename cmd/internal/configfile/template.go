@@ -1,6 +1,7 @@
 package configfile
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -46,10 +47,7 @@ func defaultValue(f *pflag.Flag, placeholder string) string {
 		}
 		return tomlList(items)
 	}
-	if text == "" {
-		text = placeholder
-	}
-	return tomlLiteral(f, text)
+	return tomlLiteral(f, cmp.Or(text, placeholder))
 }
 
 // FormatSetting formats the current value of f as a configuration file line. Each value is first

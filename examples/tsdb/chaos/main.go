@@ -14,6 +14,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -201,9 +202,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 		fmt.Fprintln(stderr, "chaos:", err, "(run it by make chaos)")
 		return 2
 	}
-	if c.seed == 0 {
-		c.seed = uint64(time.Now().UnixNano() % 1e9)
-	}
+	c.seed = cmp.Or(c.seed, uint64(time.Now().UnixNano()%1e9))
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	out := local.NewStepPrinter(stdout)

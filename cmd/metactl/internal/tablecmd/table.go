@@ -172,10 +172,7 @@ func getTable(ctx context.Context, env *ctl.Env, c *client.Client, name metasrv.
 }
 
 func columnType(c *metasrvpb.Column) string {
-	if c.NativeType != "" {
-		return c.NativeType
-	}
-	return output.EnumName(c.Type, "DATA_TYPE_")
+	return cmp.Or(c.NativeType, output.EnumName(c.Type, "DATA_TYPE_"))
 }
 
 func showTableRoute(ctx context.Context, env *ctl.Env, c *client.Client, name metasrv.TableName) error {

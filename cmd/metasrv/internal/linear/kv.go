@@ -188,9 +188,7 @@ var kvModel = porcupine.Model{
 func (s KVState) String() string {
 	var b strings.Builder
 	for i, v := range s {
-		if v == "" {
-			v = "-"
-		}
+		v = cmp.Or(v, "-")
 		if i > 0 {
 			b.WriteByte(' ')
 		}

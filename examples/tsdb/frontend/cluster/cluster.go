@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -100,21 +101,11 @@ func New(cfg Config) *Cluster {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	if cfg.Timeout == 0 {
-		cfg.Timeout = DefaultTimeout
-	}
-	if cfg.ScanConcurrency == 0 {
-		cfg.ScanConcurrency = DefaultScanConcurrency
-	}
-	if cfg.AnswerTimeout == 0 {
-		cfg.AnswerTimeout = DefaultAnswerTimeout
-	}
-	if cfg.RoutePatience == 0 {
-		cfg.RoutePatience = DefaultRoutePatience
-	}
-	if cfg.SchemaAge == 0 {
-		cfg.SchemaAge = DefaultSchemaAge
-	}
+	cfg.Timeout = cmp.Or(cfg.Timeout, DefaultTimeout)
+	cfg.ScanConcurrency = cmp.Or(cfg.ScanConcurrency, DefaultScanConcurrency)
+	cfg.AnswerTimeout = cmp.Or(cfg.AnswerTimeout, DefaultAnswerTimeout)
+	cfg.RoutePatience = cmp.Or(cfg.RoutePatience, DefaultRoutePatience)
+	cfg.SchemaAge = cmp.Or(cfg.SchemaAge, DefaultSchemaAge)
 	background, end := context.WithCancel(context.Background())
 	c := &Cluster{
 		backgroundCtx: background, cancelBackground: end,
