@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router/partition"
 )
@@ -115,10 +116,7 @@ func pollProcedure(
 		case metasrvpb.ProcedureState_PROCEDURE_STATE_FAILED, metasrvpb.ProcedureState_PROCEDURE_STATE_CANCELLED:
 			return ErrProcedureRolledBack.With("procedure %d was rolled back: %s", id, p.GetError())
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(pause):
-		}
+		sleep.For(ctx, pause)
 		if p, err = get(ctx, id); err != nil {
 			return fmt.Errorf("the procedure may go on, see metactl procedure get %d: %w", id, err)
 		}

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc/resolver"
+
+	"github.com/metasrv/metasrv/internal/sleep"
 )
 
 // dnsResolverBuilder builds the gRPC resolvers for members' host names. gRPC's own DNS resolver
@@ -80,9 +82,7 @@ func (w *hostResolver) run(ctx context.Context) {
 			return
 		}
 		w.lookUp(ctx)
-		select {
-		case <-time.After(w.minInterval):
-		case <-ctx.Done():
+		if !sleep.For(ctx, w.minInterval) {
 			return
 		}
 	}

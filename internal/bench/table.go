@@ -17,6 +17,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/internal/loadgen"
+	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router/partition"
 )
@@ -217,9 +218,7 @@ func (t *CreateTableBenchmark) awaitDrops(ctx context.Context, c *client.Client)
 		}) {
 			return nil
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !sleep.For(ctx, pause) {
 			return fmt.Errorf("wait for dropped tables: %w", ctx.Err())
 		}
 	}

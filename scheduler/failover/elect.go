@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/sleep"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/scheduler/control"
@@ -109,10 +110,8 @@ func (f *Loop) changeRegions(ctx context.Context, command *storagepb.ChangeRegio
 			return nil, err
 		}
 		f.Log.Warn("the outcome of elections is not known yet", "error", err)
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, control.RetryPause) {
 			return nil, ctx.Err()
-		case <-time.After(control.RetryPause):
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
+	"github.com/metasrv/metasrv/internal/loadgen"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -331,10 +332,6 @@ func (d *demo) restartMember(ctx context.Context, m *local.Member) error {
 }
 
 func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	loadgen.Sleep(ctx, d)
+	return ctx.Err()
 }

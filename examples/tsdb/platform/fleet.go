@@ -13,6 +13,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
+	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -287,10 +288,8 @@ func poll(ctx context.Context, timeout time.Duration, what string, condition fun
 		if ok, err := condition(); ok || err != nil {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, time.Second) {
 			return ctx.Err()
-		case <-time.After(time.Second):
 		}
 	}
 	return fmt.Errorf("not within %s: %s", timeout, what)

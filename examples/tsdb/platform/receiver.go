@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -167,10 +168,8 @@ func (r *adviceReceiver) reportOutcome(a scalingAdvice, outcome metasrvpb.Decisi
 			return err
 		}
 		r.log.Warn("metasrv has not taken a report yet", "decision", a.DecisionID, "outcome", outcome.String(), "error", err)
-		select {
-		case <-r.ctx.Done():
+		if !sleep.For(r.ctx, reportRetryDelay) {
 			return r.ctx.Err()
-		case <-time.After(reportRetryDelay):
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
+	"github.com/metasrv/metasrv/internal/sleep"
 )
 
 // exitCheckInterval is how often the fleet checks for exited datanodes.
@@ -14,13 +15,8 @@ const exitCheckInterval = 5 * time.Second
 
 // supervise restarts datanodes that have exited, until ctx is done.
 func (f *fleet) supervise(ctx context.Context, log *slog.Logger) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(exitCheckInterval):
-			f.restartExitedDatanodes(ctx, log)
-		}
+	for sleep.For(ctx, exitCheckInterval) {
+		f.restartExitedDatanodes(ctx, log)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/cmd/metasrv/internal/linear"
+	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -53,9 +54,7 @@ func (w *worker) retry(ctx context.Context, try func(context.Context) error) err
 		if err == nil {
 			return nil
 		}
-		select {
-		case <-time.After(50 * time.Millisecond):
-		case <-ctx.Done():
+		if !sleep.For(ctx, 50*time.Millisecond) {
 			return err
 		}
 	}

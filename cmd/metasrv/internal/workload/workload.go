@@ -12,6 +12,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/cmd/metasrv/internal/linear"
+	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -94,10 +95,7 @@ func (w *worker) run(ctx context.Context, operation func(context.Context)) {
 		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), w.Timeout)
 		operation(bounded)
 		cancel()
-		select {
-		case <-time.After(time.Duration(w.random.Int64N(int64(w.Pause)))):
-		case <-ctx.Done():
-		}
+		sleep.For(ctx, time.Duration(w.random.Int64N(int64(w.Pause))))
 	}
 }
 
@@ -246,9 +244,7 @@ func (w *worker) sendWithRetries(ctx context.Context, call *linear.KVCall) (line
 			return result, 0, err
 		}
 		unknown = unknown || !isDefiniteFailure(err)
-		select {
-		case <-time.After(w.Pause / 2):
-		case <-ctx.Done():
+		if !sleep.For(ctx, w.Pause/2) {
 			if unknown {
 				return result, 0, errOutcomeUnknown
 			}

@@ -19,6 +19,7 @@ import (
 	"github.com/metasrv/metasrv/internal/localcluster"
 	"github.com/metasrv/metasrv/internal/ports"
 	"github.com/metasrv/metasrv/internal/proc"
+	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -316,9 +317,7 @@ func (c *Cluster) Wait(ctx context.Context, what string, condition func() bool) 
 		if time.Now().After(deadline) {
 			return fmt.Errorf("not within %s: %s; logs are in %s", waitTimeout, what, c.Dir)
 		}
-		select {
-		case <-time.After(pollInterval):
-		case <-ctx.Done():
+		if !sleep.For(ctx, pollInterval) {
 			return ctx.Err()
 		}
 	}
