@@ -307,22 +307,20 @@ func decisionReviewCommand(env *ctl.Env, verb, short string, getenv func(string)
 			if req.Reviewer == "" {
 				return usage.Errorf("--by is missing: who reviews the decision")
 			}
-			return env.WithClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				resp, err := c.Scheduler().ReviewDecision(ctx, req)
-				if err != nil {
-					return err
-				}
-				d := resp.GetDecision()
-				env.Completion = await.Decision(req.DecisionId)
-				return env.PrintResponse(resp, func(w *output.Printer) {
-					w.Printf("decision %d is %s: %s\n", d.DecisionId, decisionState(d), explainDecisionState(d))
+			env.Completion = await.Decision(req.DecisionId)
+			return ctl.PrintRPC(cmd.Context(), env, metasrvpb.NewSchedulerClient, metasrvpb.SchedulerClient.ReviewDecision, req,
+				func(w *output.Printer, resp *metasrvpb.ReviewDecisionResponse) {
+					printDecisionState(w, resp.GetDecision())
 				})
-			})
 		},
 	}
 	cmd.Flags().StringVar(&req.Reviewer, "by", cmp.Or(getenv("USER"), getenv("LOGNAME"), "metactl"), "`NAME` who reviews the decision (environment: USER)")
 	cmd.Flags().StringVar(&req.Review, "reason", "", "`TEXT` reason, which is shown with the decision")
 	return cmd
+}
+
+func printDecisionState(w *output.Printer, d *metasrvpb.Decision) {
+	w.Printf("decision %d is %s: %s\n", d.DecisionId, decisionState(d), explainDecisionState(d))
 }
 
 // NewRegionExplain returns the command "metactl region explain".

@@ -2,12 +2,10 @@ package decisioncmd
 
 import (
 	"cmp"
-	"context"
 	"strings"
 
 	"github.com/spf13/cobra"
 
-	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/parse"
@@ -37,16 +35,10 @@ refused:  the platform has not acted, and won't`,
 			case req.Reporter == "":
 				return usage.Errorf("--by is missing: who reports")
 			}
-			return env.WithClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				resp, err := c.Scheduler().ReportDecision(ctx, req)
-				if err != nil {
-					return err
-				}
-				d := resp.GetDecision()
-				return env.PrintResponse(resp, func(w *output.Printer) {
-					w.Printf("decision %d is %s: %s\n", d.DecisionId, decisionState(d), explainDecisionState(d))
+			return ctl.PrintRPC(cmd.Context(), env, metasrvpb.NewSchedulerClient, metasrvpb.SchedulerClient.ReportDecision, req,
+				func(w *output.Printer, resp *metasrvpb.ReportDecisionResponse) {
+					printDecisionState(w, resp.GetDecision())
 				})
-			})
 		},
 	}
 	cmd.Flags().StringVar(&req.Reporter, "by", cmp.Or(getenv("USER"), getenv("LOGNAME"), "metactl"), "`NAME` who reports (environment: USER)")

@@ -51,9 +51,8 @@ func New(env *ctl.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return env.WithClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				return getNode(ctx, env, c, id)
-			})
+			req := &metasrvpb.GetNodeRequest{Header: env.ReadHeader(), NodeId: id}
+			return ctl.PrintRPC(cmd.Context(), env, metasrvpb.NewClusterClient, metasrvpb.ClusterClient.GetNode, req, printNode)
 		},
 	}
 	cmd := usage.Group("node", "Datanodes and frontends", list, get, loadcmd.NewNode(env), stopcmd.NewNode(env),
@@ -144,17 +143,10 @@ func addNodeRows(g *output.Grid, nodes []*metasrvpb.Node) {
 	}
 }
 
-func getNode(ctx context.Context, env *ctl.Env, c *client.Client, id uint64) error {
-	resp, err := c.Cluster().GetNode(ctx, &metasrvpb.GetNodeRequest{Header: env.ReadHeader(), NodeId: id})
-	if err != nil {
-		return err
+func printNode(w *output.Printer, resp *metasrvpb.GetNodeResponse) {
+	g := output.NewGrid(w)
+	for _, row := range nodeRows(resp.GetNode()) {
+		g.Row(row[0], row[1])
 	}
-	n := resp.GetNode()
-	return env.PrintResponse(resp, func(w *output.Printer) {
-		g := output.NewGrid(w)
-		for _, row := range nodeRows(n) {
-			g.Row(row[0], row[1])
-		}
-		g.Flush()
-	})
+	g.Flush()
 }

@@ -235,19 +235,14 @@ As soon as a region has its new leader, or has been replaced, the procedure can'
 				return err
 			}
 			req.ProcedureId, env.Completion = id, await.Rollback(id)
-			return env.WithClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				resp, err := c.Cluster().CancelProcedure(ctx, req)
-				if err != nil {
-					return err
-				}
-				return env.PrintResponse(resp, func(w *output.Printer) {
+			return ctl.PrintRPC(cmd.Context(), env, metasrvpb.NewClusterClient, metasrvpb.ClusterClient.CancelProcedure, req,
+				func(w *output.Printer, _ *metasrvpb.CancelProcedureResponse) {
 					if env.Wait.On {
 						w.Printf("procedure %d is cancelled\n", id)
 						return
 					}
 					w.Printf("procedure %d undoes its changes; wait for it: metactl procedure get %d --wait\n", id, id)
 				})
-			})
 		},
 	}
 	cmd.Flags().StringVar(&req.Reason, "reason", "", "`TEXT` reason, which is shown with the procedure")

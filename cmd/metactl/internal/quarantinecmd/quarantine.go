@@ -74,18 +74,13 @@ replicas of unknown tables are dropped. That can't be undone or interrupted, so 
 			if req.AcceptDataLoss {
 				extendTimeout(env, cmd)
 			}
-			return env.WithClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				resp, err := c.Maintenance().EndQuarantine(ctx, req)
-				if err != nil {
-					return err
-				}
-				return env.PrintResponse(resp, func(w *output.Printer) {
+			return ctl.PrintRPC(cmd.Context(), env, metasrvpb.NewMaintenanceClient, metasrvpb.MaintenanceClient.EndQuarantine, req,
+				func(w *output.Printer, resp *metasrvpb.EndQuarantineResponse) {
 					w.Printf("the state of cluster %d is confirmed\n", req.ClusterId)
 					if left := pendingRestoreSummary(resp.Report); left != "" {
 						w.Printf("%s. See: metactl quarantine show\n", left)
 					}
 				})
-			})
 		},
 	}
 	cmd.Flags().BoolVar(&req.AcceptDataLoss, "accept-data-loss", false, "go on without replicas that may be newer, and drop the replicas of unknown tables")

@@ -112,15 +112,11 @@ func okToStopCommand(env *ctl.Env, cmd *cobra.Command, add func(*stopQuestion, s
 }
 
 func releaseStop(ctx context.Context, env *ctl.Env, q *stopQuestion) error {
-	return env.WithClientTimeout(ctx, func(ctx context.Context, c *client.Client) error {
-		resp, err := c.Cluster().ReleaseStop(ctx, &metasrvpb.ReleaseStopRequest{NodeIds: q.nodes, MemberIds: q.members, Holder: q.holder})
-		if err != nil {
-			return err
-		}
-		return env.PrintResponse(resp, func(w *output.Printer) {
+	req := &metasrvpb.ReleaseStopRequest{NodeIds: q.nodes, MemberIds: q.members, Holder: q.holder}
+	return ctl.PrintRPC(ctx, env, metasrvpb.NewClusterClient, metasrvpb.ClusterClient.ReleaseStop, req,
+		func(w *output.Printer, resp *metasrvpb.ReleaseStopResponse) {
 			w.Printf("released %s\n", plural.Count(resp.Released, "reservation"))
 		})
-	})
 }
 
 // awaitStopVerdict asks until the verdict is yes, the question is refused, or q.wait has passed.
