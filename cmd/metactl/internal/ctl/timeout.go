@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"google.golang.org/grpc"
 )
 
 // WithIdleTimeout returns a context with an idle timeout of limit. Each call of progress resets the
@@ -22,4 +24,11 @@ func WithTimeout[T any](ctx context.Context, limit time.Duration, f func(context
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	return f(ctx)
+}
+
+// Call calls the method of a gRPC client within env.Timeout.
+func Call[Request, Response any](
+	ctx context.Context, env *Env, method func(context.Context, Request, ...grpc.CallOption) (Response, error), req Request,
+) (Response, error) {
+	return WithTimeout(ctx, env.Timeout, func(ctx context.Context) (Response, error) { return method(ctx, req) })
 }

@@ -89,9 +89,7 @@ func fetchEvents(ctx context.Context, env *ctl.Env, c *client.Client, req *metas
 	wanted := cmp.Or(req.Limit, math.MaxUint32)
 	for next := proto.CloneOf(req); all == nil || next.PageToken != "" && wanted > 0; {
 		next.Limit = min(wanted, ctl.PageLimit(next.PageToken))
-		page, err := ctl.WithTimeout(ctx, env.Timeout, func(ctx context.Context) (*metasrvpb.ListEventsResponse, error) {
-			return metasrvpb.NewClusterClient(c).ListEvents(ctx, next)
-		})
+		page, err := ctl.Call(ctx, env, c.Cluster().ListEvents, next)
 		if err != nil {
 			return nil, err
 		}

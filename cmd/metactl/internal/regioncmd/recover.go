@@ -86,9 +86,7 @@ First make sure that the missing datanodes have stopped: a node that is only cut
 func regionIDs(ctx context.Context, env *ctl.Env, c *client.Client, req *metasrvpb.ListRegionsRequest) (ids []uint64, err error) {
 	for {
 		req.Limit = ctl.PageLimit(req.PageToken)
-		page, err := ctl.WithTimeout(ctx, env.Timeout, func(ctx context.Context) (*metasrvpb.ListRegionsResponse, error) {
-			return c.Cluster().ListRegions(ctx, req)
-		})
+		page, err := ctl.Call(ctx, env, c.Cluster().ListRegions, req)
 		for _, r := range page.GetRegions() {
 			ids = append(ids, r.GetRegionId())
 		}
@@ -102,10 +100,8 @@ func regionIDs(ctx context.Context, env *ctl.Env, c *client.Client, req *metasrv
 func recoverRegions(ctx context.Context, env *ctl.Env, c *client.Client, req *metasrvpb.RecoverRegionsRequest) (*metasrvpb.RecoverRegionsResponse, error) {
 	all := &metasrvpb.RecoverRegionsResponse{}
 	for ids := range slices.Chunk(req.RegionIds, recoveryBatch) {
-		resp, err := ctl.WithTimeout(ctx, env.Timeout, func(ctx context.Context) (*metasrvpb.RecoverRegionsResponse, error) {
-			return c.Cluster().RecoverRegions(ctx, &metasrvpb.RecoverRegionsRequest{
-				RegionIds: ids, AcceptDataLoss: req.AcceptDataLoss, RecreateEmpty: req.RecreateEmpty,
-			})
+		resp, err := ctl.Call(ctx, env, c.Cluster().RecoverRegions, &metasrvpb.RecoverRegionsRequest{
+			RegionIds: ids, AcceptDataLoss: req.AcceptDataLoss, RecreateEmpty: req.RecreateEmpty,
 		})
 		if err != nil {
 			return all, err

@@ -68,9 +68,7 @@ func New(env *ctl.Env) *cobra.Command {
 
 // checkNodeExists lets a mistyped id yield an error rather than an empty list.
 func checkNodeExists(ctx context.Context, env *ctl.Env, c *client.Client, id uint64) error {
-	_, err := ctl.WithTimeout(ctx, env.Timeout, func(ctx context.Context) (*metasrvpb.GetNodeResponse, error) {
-		return c.Cluster().GetNode(ctx, &metasrvpb.GetNodeRequest{Header: env.ReadHeader(), NodeId: id})
-	})
+	_, err := ctl.Call(ctx, env, c.Cluster().GetNode, &metasrvpb.GetNodeRequest{Header: env.ReadHeader(), NodeId: id})
 	return err
 }
 
@@ -104,9 +102,7 @@ func listRegions(ctx context.Context, env *ctl.Env, c *client.Client, req *metas
 // warnIfHeartbeatsPending warns that the problem list may be incomplete, if a new metasrv leader
 // still lacks heartbeats from some nodes.
 func warnIfHeartbeatsPending(ctx context.Context, env *ctl.Env, c *client.Client) {
-	stats, err := ctl.WithTimeout(ctx, env.Timeout, func(ctx context.Context) (*metasrvpb.StatsResponse, error) {
-		return c.Cluster().Stats(ctx, &metasrvpb.StatsRequest{Header: env.ReadHeader()})
-	})
+	stats, err := ctl.Call(ctx, env, c.Cluster().Stats, &metasrvpb.StatsRequest{Header: env.ReadHeader()})
 	if nodes := stats.GetUnknownNodes(); err == nil && nodes > 0 {
 		env.Err.Printf("The metasrv leader is new, and has not heard %s yet. So problems may be missing: try again in some seconds\n",
 			plural.Count(nodes, "node"))

@@ -66,15 +66,12 @@ func recordScenario(ctx context.Context, env *ctl.Env, c *client.Client, w io.Wr
 	}
 	positions := nodes.Positions()
 	loads := &regionLoadIterator{fetch: func(token string) (*metasrvpb.ListLoadsResponse, error) {
-		return ctl.WithTimeout(ctx, env.Timeout, func(ctx context.Context) (*metasrvpb.ListLoadsResponse, error) {
-			return c.Cluster().ListLoads(ctx, &metasrvpb.ListLoadsRequest{Header: env.ReadHeader(), Limit: scenarioPageSize, PageToken: token})
-		})
+		return ctl.Call(ctx, env, c.Cluster().ListLoads, &metasrvpb.ListLoadsRequest{Header: env.ReadHeader(), Limit: scenarioPageSize, PageToken: token})
 	}}
 	recorder := simulate.NewRecorder(w, len(positions))
 	for token, first := "", true; first || token != ""; first = false {
-		page, err := ctl.WithTimeout(ctx, env.Timeout, func(ctx context.Context) (*metasrvpb.ListRegionsResponse, error) {
-			return c.Cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{Header: env.ReadHeader(), Limit: scenarioPageSize, PageToken: token})
-		})
+		req := &metasrvpb.ListRegionsRequest{Header: env.ReadHeader(), Limit: scenarioPageSize, PageToken: token}
+		page, err := ctl.Call(ctx, env, c.Cluster().ListRegions, req)
 		if err != nil {
 			return err
 		}
@@ -106,9 +103,8 @@ func fetchScenarioNodes(ctx context.Context, env *ctl.Env, c *client.Client) (*s
 		return nil, err
 	}
 	return simulate.RecordNodes(listed.Nodes, func(node uint64) ([]*metasrvpb.LoadInterval, error) {
-		history, err := ctl.WithTimeout(ctx, env.Timeout, func(ctx context.Context) (*metasrvpb.GetLoadResponse, error) {
-			return c.Cluster().GetLoad(ctx, &metasrvpb.GetLoadRequest{Header: env.ReadHeader(), Subject: &metasrvpb.GetLoadRequest_NodeId{NodeId: node}})
-		})
+		req := &metasrvpb.GetLoadRequest{Header: env.ReadHeader(), Subject: &metasrvpb.GetLoadRequest_NodeId{NodeId: node}}
+		history, err := ctl.Call(ctx, env, c.Cluster().GetLoad, req)
 		return history.GetMinutes(), err
 	})
 }
@@ -116,9 +112,7 @@ func fetchScenarioNodes(ctx context.Context, env *ctl.Env, c *client.Client) (*s
 // fetchScenarioRules fetches the placement rules. It returns no rules if the cluster is too old to
 // support the Scheduler service.
 func fetchScenarioRules(ctx context.Context, env *ctl.Env, c *client.Client) (*simulate.RecordedRules, error) {
-	resp, err := ctl.WithTimeout(ctx, env.Timeout, func(ctx context.Context) (*metasrvpb.GetSchedulerResponse, error) {
-		return c.Scheduler().GetScheduler(ctx, &metasrvpb.GetSchedulerRequest{Header: env.ReadHeader()})
-	})
+	resp, err := ctl.Call(ctx, env, c.Scheduler().GetScheduler, &metasrvpb.GetSchedulerRequest{Header: env.ReadHeader()})
 	if err != nil && !errors.Is(err, metasrv.ErrClusterVersion) && status.Code(err) != codes.Unimplemented {
 		return nil, err
 	}
