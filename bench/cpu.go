@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/metasrv/metasrv/internal/loadgen"
@@ -26,15 +27,14 @@ type cpuMeter struct {
 func measureCPU(ctx context.Context, pids []int, load func() (*loadgen.Report, error)) (*loadgen.Report, time.Duration, error) {
 	m := &cpuMeter{pids: pids}
 	ctx, cancel := context.WithCancel(ctx)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
+	var sampler sync.WaitGroup
+	sampler.Go(func() {
 		for m.sample() && loadgen.Sleep(ctx, samplePeriod) {
 		}
-	}()
+	})
 	r, err := load()
 	cancel()
-	<-done
+	sampler.Wait()
 	m.sample() // the load may have ended after the last periodic sample
 	if err != nil || r.Operations == 0 {
 		return r, 0, err

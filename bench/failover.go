@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -23,18 +24,12 @@ func measureFailoverTimes(ctx context.Context, c *cluster, runs int) ([]time.Dur
 		return nil, err
 	}
 	defer end()
+	var writer sync.WaitGroup
+	defer writer.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	w := &steadyWriter{put: put, acknowledged: make(chan time.Time, 1)}
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		w.run(ctx)
-	}()
-	defer func() {
-		cancel()
-		<-done
-	}()
+	writer.Go(func() { w.run(ctx) })
 	var took []time.Duration
 	for range runs {
 		d, err := w.measureFailover(ctx, c)

@@ -5,9 +5,8 @@ import (
 	"errors"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
@@ -27,7 +26,7 @@ type WatchBenchmark struct {
 	// for that client's key.
 	eventRevisions []chan uint64
 	stop           context.CancelFunc
-	work           *errgroup.Group
+	work           sync.WaitGroup
 }
 
 func (w *WatchBenchmark) buildWorkload(o *Options) (workload, error) {
@@ -61,13 +60,10 @@ func (w *WatchBenchmark) openWatches(ctx context.Context, c *client.Client, o *O
 		w.eventRevisions = append(w.eventRevisions, make(chan uint64, 16))
 	}
 	watching, stop := context.WithCancel(context.WithoutCancel(ctx))
-	w.stop, w.work = stop, &errgroup.Group{}
+	w.stop = stop
 	open := make(chan error, w.Watches)
 	for i := range w.Watches {
-		w.work.Go(func() error {
-			w.watch(watching, c, i, open)
-			return nil
-		})
+		w.work.Go(func() { w.watch(watching, c, i, open) })
 	}
 	for range w.Watches {
 		select {
@@ -85,7 +81,7 @@ func (w *WatchBenchmark) openWatches(ctx context.Context, c *client.Client, o *O
 func (w *WatchBenchmark) stopWatches() {
 	if w.stop != nil {
 		w.stop()
-		_ = w.work.Wait() // no error is returned
+		w.work.Wait()
 	}
 }
 

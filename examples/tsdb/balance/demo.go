@@ -194,7 +194,7 @@ func (d *demo) runPhases(ctx context.Context, db *sql.DB) error {
 	if err != nil {
 		return err
 	}
-	d.load.setHottestTable(numTables - 1)
+	d.load.hottestTable.Store(numTables - 1)
 	d.out.Print("table t%d becomes the hottest one", numTables-1)
 	changed, err := d.wait(ctx, d.duration*3/8)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
@@ -33,22 +34,14 @@ type workload struct {
 	// tables is the number of tables that get writes.
 	tables int
 
-	mu sync.Mutex
 	// hottestTable is the table that gets the most writes.
-	hottestTable int
+	hottestTable atomic.Int64
 }
 
 func newWorkload(addr string, perSecond float64) *workload {
 	writer := local.NewWriter(addr, 256)
 	writer.Client.Timeout = writeTimeout
 	return &workload{writer: writer, writesPerSecond: perSecond, tables: numTables}
-}
-
-// setHottestTable directs the largest share of the writes to table.
-func (l *workload) setHottestTable(table int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.hottestTable = table
 }
 
 // run sends writes until ctx is done. The load is open-loop, as from real sensors: a slow write
@@ -64,9 +57,7 @@ func (l *workload) run(ctx context.Context) {
 			return
 		}
 		rank, host := writers.next()
-		l.mu.Lock()
-		table := (l.hottestTable + rank) % l.tables
-		l.mu.Unlock()
+		table := (int(l.hottestTable.Load()) + rank) % l.tables
 		stamp = stamp.Add(rowsPerWrite * time.Microsecond) // so that no row replaces another
 		due, rows := next, formatRows(table, host, stamp)
 		writing.Go(func() {
