@@ -62,7 +62,7 @@ func runLoadProcess(ctx context.Context, target, addr string, l workload) (*load
 	return runLoadCommand(exec.CommandContext(ctx, self, loadGeneratorCommand, "-target", target, "-op", l.op, "-addr", addr,
 		"-clients", fmt.Sprint(l.clients), "-keys", fmt.Sprint(l.keys), "-value-size", fmt.Sprint(l.valueSize),
 		"-warmup", l.warmup.String(), "-duration", l.duration.String(), "-count", fmt.Sprint(l.count),
-		"-rate", fmt.Sprint(l.rate), fmt.Sprintf("-sequential=%v", l.sequential)))
+		"-rate", fmt.Sprint(l.rate), fmt.Sprintf("-sequential=%v", l.sequential)), nil)
 }
 
 func (etcdDriver) newKeyWriter(c *cluster) (func(context.Context) error, func(), error) {

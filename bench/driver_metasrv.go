@@ -58,11 +58,8 @@ func (m metasrvDriver) runWorkload(ctx context.Context, c *cluster, l workload) 
 			return cmp.Or(cmd.Process.Signal(os.Interrupt), os.ErrProcessDone)
 		}
 	}
-	return runLoadCommandWithHook(cmd, l.triggers)
+	return runLoadCommand(cmd, l.triggers)
 }
-
-// runLoadCommand runs the load generator cmd, and parses the JSON report that it prints.
-func runLoadCommand(cmd *exec.Cmd) (*loadgen.Report, error) { return runLoadCommandWithHook(cmd, nil) }
 
 // outputTrigger is an io.Writer that buffers output. It runs each trigger once, in a goroutine, as
 // soon as the output contains its text.
@@ -83,9 +80,9 @@ func (a *outputTrigger) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// runLoadCommandWithHook runs the load generator cmd, and parses the JSON report that it prints.
+// runLoadCommand runs the load generator cmd, and parses the JSON report that it prints.
 // See workload.triggers.
-func runLoadCommandWithHook(cmd *exec.Cmd, triggers map[string]func()) (*loadgen.Report, error) {
+func runLoadCommand(cmd *exec.Cmd, triggers map[string]func()) (*loadgen.Report, error) {
 	var out bytes.Buffer
 	says := &outputTrigger{triggers: maps.Clone(triggers)}
 	defer says.work.Wait()
