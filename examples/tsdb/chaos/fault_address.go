@@ -71,13 +71,9 @@ var memberAddressFaults = []fault{
 				f.links.Redirect(m.DialRaft, to[i].Machine, to[i].Raft)
 			}
 		}
-		for _, m := range members {
-			m.Kill()
-		}
+		f.killAllMembers()
 		route(slices.Concat(members[1:], members[:1]))
-		for _, m := range members {
-			f.restartMember(m)
-		}
+		f.restartAllMembers()
 		loadgen.Sleep(ctx, stale)
 		route(members)
 		f.reconnectOldNodes()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
@@ -43,13 +44,7 @@ var datanodeFaults = []fault{
 	})},
 	{"cut datanode from the others", 3, onRandomDatanode(func(ctx context.Context, f *faultInjector, d *local.Datanode, r *rand.Rand) string {
 		duration := randomDuration(r, 500*time.Millisecond, 8*time.Second)
-		var others []string
-		for _, o := range f.cluster.Datanodes {
-			others = append(others, datanodeName(o))
-		}
-		for _, o := range f.cluster.Frontends {
-			others = append(others, frontendName(o))
-		}
+		others := slices.Concat(f.datanodeNames(), f.frontendNames())
 		f.partitionNetwork(ctx, duration, datanodeName(d), others, true, true)
 		return fmt.Sprintf("%s from datanodes and frontends, not from metasrv, for %s", datanodeName(d), duration)
 	})},
@@ -92,6 +87,20 @@ func (f *faultInjector) memberNames() []string {
 	var names []string
 	for _, m := range f.cluster.Members {
 		names = append(names, m.Machine)
+	}
+	return names
+}
+
+func (f *faultInjector) datanodeNames() (names []string) {
+	for _, d := range f.cluster.Datanodes {
+		names = append(names, datanodeName(d))
+	}
+	return names
+}
+
+func (f *faultInjector) frontendNames() (names []string) {
+	for _, e := range f.cluster.Frontends {
+		names = append(names, frontendName(e))
 	}
 	return names
 }

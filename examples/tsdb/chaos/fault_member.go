@@ -48,13 +48,9 @@ var memberFaults = []fault{
 	}},
 	{"kill all members", 1, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
 		away := randomDuration(r, 0, time.Second)
-		for _, m := range f.cluster.Members {
-			m.Kill()
-		}
+		f.killAllMembers()
 		loadgen.Sleep(ctx, away)
-		for _, m := range f.cluster.Members {
-			f.restartMember(m)
-		}
+		f.restartAllMembers()
 		return fmt.Sprintf("away for %s", away)
 	}},
 	{"stop member", 4, func(ctx context.Context, f *faultInjector, r *rand.Rand) string {
@@ -68,9 +64,7 @@ var memberFaults = []fault{
 		away := randomDuration(r, 0, time.Second)
 		took := f.stopMembers(f.cluster.Members...)
 		loadgen.Sleep(ctx, away)
-		for _, m := range f.cluster.Members {
-			f.restartMember(m)
-		}
+		f.restartAllMembers()
 		return fmt.Sprintf("ended in order within %s, and were away for %s", took, away)
 	}},
 	{"restart members in order", 1, func(_ context.Context, f *faultInjector, _ *rand.Rand) string {
@@ -110,6 +104,18 @@ func (f *faultInjector) randomMember(ctx context.Context, r *rand.Rand) *local.M
 }
 
 func (f *faultInjector) restartMember(m *local.Member) { f.reportIfError(f.startMember(m)) }
+
+func (f *faultInjector) killAllMembers() {
+	for _, m := range f.cluster.Members {
+		m.Kill()
+	}
+}
+
+func (f *faultInjector) restartAllMembers() {
+	for _, m := range f.cluster.Members {
+		f.restartMember(m)
+	}
+}
 
 // restartGracefully stops a member, starts it again, and waits until it is ready.
 func (f *faultInjector) restartGracefully(m *local.Member) {

@@ -25,19 +25,14 @@ func (f *faultInjector) checkMetasrvOutage(ctx context.Context, r *rand.Rand) er
 		return err
 	}
 	loadgen.Sleep(ctx, leaseDuration)
-	for _, m := range f.cluster.Members {
-		m.Kill()
-	}
+	f.killAllMembers()
 	began := time.Now()
 	f.out.Print("  recovery phase: all members are dead")
 	loadgen.Sleep(ctx, 2*leaseDuration)
 	err := f.awaitWritesToAllRegions(ctx, time.Now())
 
 	nodes := f.cluster.Datanodes
-	var names []string
-	for _, d := range nodes {
-		names = append(names, datanodeName(d))
-	}
+	names := f.datanodeNames()
 	for range 3 {
 		f.partitionNetwork(ctx, randomDuration(r, time.Second, 6*time.Second), names[r.IntN(len(names))], names[r.IntN(len(names)):], true, r.IntN(2) == 0)
 	}
@@ -52,9 +47,7 @@ func (f *faultInjector) checkMetasrvOutage(ctx context.Context, r *rand.Rand) er
 	victim.Process.Kill()
 	partition.Wait()
 	defer f.restartDatanode(victim)
-	for _, m := range f.cluster.Members {
-		f.restartMember(m)
-	}
+	f.restartAllMembers()
 	f.out.Print("  recovery phase: the members return after %s, and %s is dead", time.Since(began).Round(time.Second), datanodeName(victim))
 	if err != nil {
 		return fmt.Errorf("without metasrv: %w", err)

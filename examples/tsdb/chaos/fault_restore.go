@@ -76,9 +76,7 @@ func (f *faultInjector) restoreBackup(ctx context.Context, file string, late tim
 	f.recordMoves()
 	defer f.lock.allowErrors()()
 	defer f.election.allowErrors()()
-	for _, m := range f.cluster.Members {
-		m.Kill()
-	}
+	f.killAllMembers()
 	for _, m := range f.cluster.Members {
 		if err := os.RemoveAll(m.Dir); err != nil {
 			return err

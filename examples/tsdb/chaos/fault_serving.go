@@ -38,17 +38,11 @@ func servingFaults() (faults []fault) {
 }
 
 func (f *faultInjector) targetOf(d *local.Datanode) nodefault.Target {
-	t := nodefault.Target{
+	return nodefault.Target{
 		Datanode: d, Links: f.links, Name: datanodeName(d),
+		Peers: f.datanodeNames(), Frontends: f.frontendNames(),
 		Restart: func() { f.restartDatanode(d) }, ExpectCrash: func() { f.allowExit(d.Process, exitBySignal) },
 	}
-	for _, other := range f.cluster.Datanodes {
-		t.Peers = append(t.Peers, datanodeName(other))
-	}
-	for _, other := range f.cluster.Frontends {
-		t.Frontends = append(t.Frontends, frontendName(other))
-	}
-	return t
 }
 
 // watchOutages checks until ctx is done that metasrv names a problem while regions take no writes.
