@@ -1,6 +1,7 @@
 package client
 
 import (
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -138,9 +139,7 @@ func (k *GroupKeeper) updateInSyncCache() {
 	for _, asked := range k.requestedSets {
 		nodes = append(nodes, asked...)
 	}
-	for node := range k.required {
-		nodes = append(nodes, node)
-	}
+	nodes = slices.AppendSeq(nodes, maps.Keys(k.required))
 	slices.Sort(nodes)
 	nodes = slices.DeleteFunc(slices.Compact(nodes), func(node uint64) bool { return node == k.nodeID })
 	k.inSyncCache.Store(&nodes)
@@ -235,11 +234,9 @@ func inSyncNodeIDs(followers []*metasrvpb.ReplicaStat) []uint64 {
 func (k *GroupKeeper) handleResponse(t groupLeaseRequest, status *metasrvpb.GroupStatus) (changed, leased bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for number := range k.requestedSets {
-		if number <= t.number {
-			delete(k.requestedSets, number)
-		}
-	}
+	maps.DeleteFunc(k.requestedSets, func(number uint64, _ []uint64) bool {
+		return number <= t.number
+	})
 	known := k.status
 	// Compare the addresses too, because an address change doesn't bump the group's version.
 	moved := known.GetVersion() == status.GetVersion() && t.number >= k.lastStatusRequest && !slices.EqualFunc(known.GetMembers(), status.GetMembers(),

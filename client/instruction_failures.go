@@ -1,6 +1,7 @@
 package client
 
 import (
+	"maps"
 	"sync"
 	"time"
 )
@@ -28,11 +29,9 @@ func (f *failureLogThrottle) shouldLog(replica uint64, text string, now time.Tim
 	if last, ok := f.logged[replica]; ok && last.text == text && now.Sub(last.at) < failureLogPeriod {
 		return false
 	}
-	for id, last := range f.logged {
-		if now.Sub(last.at) >= failureLogPeriod {
-			delete(f.logged, id)
-		}
-	}
+	maps.DeleteFunc(f.logged, func(_ uint64, last loggedFailure) bool {
+		return now.Sub(last.at) >= failureLogPeriod
+	})
 	if f.logged == nil {
 		f.logged = map[uint64]loggedFailure{}
 	}

@@ -2,6 +2,7 @@ package client
 
 import (
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -329,11 +330,9 @@ func (m *memberTracker) setDiscoveredMembers(listed []*metasrvpb.Member, now mem
 			m.discovered = append(m.discovered, addr)
 		}
 	}
-	for addr := range m.health {
-		if !m.isKnownLocked(addr) && addr != m.skippedRedirect {
-			delete(m.health, addr)
-		}
-	}
+	maps.DeleteFunc(m.health, func(addr string, _ addrHealth) bool {
+		return !m.isKnownLocked(addr) && addr != m.skippedRedirect
+	})
 }
 
 // resetListVersion makes the client accept the next member list regardless of its version. Versions

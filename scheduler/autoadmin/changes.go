@@ -69,11 +69,9 @@ func isFutureTimestamp(unixMs int64, now time.Time) bool {
 // recordChangeTimes records the completion times of all successful region procedures for cooldowns,
 // including manual moves and repairs. It forgets the tables whose cooldowns are over.
 func (l *Loop) recordChangeTimes(m *roundState) error {
-	for id, last := range l.lastChanges {
-		if isFutureTimestamp(last.leaderChangedAt.UnixMilli(), m.now) {
-			delete(l.lastChanges, id)
-		}
-	}
+	maps.DeleteFunc(l.lastChanges, func(_ metasrv.RegionID, last changeTimes) bool {
+		return isFutureTimestamp(last.leaderChangedAt.UnixMilli(), m.now)
+	})
 	maps.DeleteFunc(l.repartitionedAt, func(_ metasrv.TableID, at time.Time) bool { return m.now.Sub(at) > mergeRest })
 	for r, err := range procedure.Ended(m.view) {
 		if err != nil {

@@ -3,6 +3,7 @@ package moves
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -59,11 +60,9 @@ func (c catchUpTracker) stalledFor(id metasrv.ReplicaID, report heartbeat.Region
 
 // prune removes the replicas that were not checked within progressRetention.
 func (c catchUpTracker) prune(now time.Time) {
-	for id, known := range c {
-		if now.Sub(known.checkedAt) > progressRetention {
-			delete(c, id)
-		}
-	}
+	maps.DeleteFunc(c, func(_ metasrv.ReplicaID, known *catchUpProgress) bool {
+		return now.Sub(known.checkedAt) > progressRetention
+	})
 }
 
 // stuckReason returns why replica r can't catch up, or "" if r is not stuck. If r is stuck,
