@@ -3,6 +3,8 @@ package catalog
 import (
 	"encoding/binary"
 	"fmt"
+	"strconv"
+	"strings"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -48,4 +50,14 @@ func decodeID(key string, value []byte) (metasrv.TableID, error) {
 		return 0, fmt.Errorf("the value of key %s has %d bytes, so it is not a table id", key, len(value))
 	}
 	return metasrv.TableID(binary.BigEndian.Uint64(value)), nil
+}
+
+// TableOf parses the table id from key. It returns false if key is not the key of a table record.
+func TableOf(key string) (metasrv.TableID, bool) {
+	number, is := strings.CutPrefix(key, TablePrefix)
+	if !is {
+		return 0, false
+	}
+	id, err := strconv.ParseUint(number, 16, 64)
+	return metasrv.TableID(id), err == nil
 }

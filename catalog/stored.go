@@ -36,7 +36,10 @@ const (
 	recordSharedStoreField = 22
 	recordRetentionField   = 30
 
-	rangeRuleField = 1 // of PartitionRule
+	rangeRuleField     = 1 // of PartitionRule
+	schemaOptionsField = 4 // of TableSchema
+	optionKeyField     = 1 // of an entry of TableSchema.options
+	optionValueField   = 2
 )
 
 // GetStoredTable returns the partially decoded table with the given id, in any state, or
@@ -159,4 +162,22 @@ func (t StoredTable) AppendTo(b []byte, view metasrvpb.TableView) ([]byte, error
 		}
 	}
 	return b, err
+}
+
+// decodeOptions returns the options in an encoded table record, or nil if it is aborted or dropped.
+func decodeOptions(value []byte) map[string]string {
+	if !keepsNameReserved(StateIn(value)) {
+		return nil
+	}
+	options := map[string]string{}
+	_, schema := state.Field(value, recordSchemaField)
+	_ = state.EachField(schema, func(number protowire.Number, _ uint64, option []byte) error {
+		if number == schemaOptionsField {
+			_, key := state.Field(option, optionKeyField)
+			_, text := state.Field(option, optionValueField)
+			options[string(key)] = string(text)
+		}
+		return nil
+	})
+	return options
 }
