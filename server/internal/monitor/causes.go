@@ -1,6 +1,8 @@
 package monitor
 
 import (
+	"slices"
+
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/internal/health"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -58,4 +60,22 @@ func (s *snapshot) memberRoles() []health.Member {
 		members = append(members, health.Member{ID: other.Record.GetId(), Voter: other.Voter})
 	}
 	return members
+}
+
+// storeVersionCauses returns one cause if the regions of a shared store wait for a datanode
+// that supports their data version.
+func storeVersionCauses(c *observed.Cluster, nodes []heartbeat.NodeStatus, counts observed.Counts) []health.Problem {
+	for _, n := range nodes {
+		store := heartbeat.CohortOf(n.Record.GetInfo()).Store
+		if !n.LacksDataVersion || n.State != metasrvpb.NodeState_NODE_STATE_LIVE || c.MissingDataVersion(store) == 0 {
+			continue
+		}
+		ownsRegions := func(owner heartbeat.NodeStatus) bool {
+			return owner.Record.GetInfo().GetSharedStoreId() == uint64(store) && counts[uint64(owner.ID)].Replicas > 0
+		}
+		if slices.ContainsFunc(nodes, ownsRegions) {
+			return []health.Problem{health.StoreLacksDataVersion(store, n.ID, n.CohortVersion)}
+		}
+	}
+	return nil
 }

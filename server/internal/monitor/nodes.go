@@ -100,24 +100,6 @@ func rollbackNotices(s *snapshot) []health.Problem {
 	return []health.Problem{health.RollbackFoldersExist(ids, total)}
 }
 
-// storeVersionCauses returns one cause if the regions of a shared store wait for a datanode
-// that supports their data version.
-func storeVersionCauses(c *observed.Cluster, nodes []heartbeat.NodeStatus, counts observed.Counts) []health.Problem {
-	for _, n := range nodes {
-		store := heartbeat.CohortOf(n.Record.GetInfo()).Store
-		if !n.LacksDataVersion || n.State != metasrvpb.NodeState_NODE_STATE_LIVE || c.MissingDataVersion(store) == 0 {
-			continue
-		}
-		ownsRegions := func(owner heartbeat.NodeStatus) bool {
-			return owner.Record.GetInfo().GetSharedStoreId() == uint64(store) && counts[uint64(owner.ID)].Replicas > 0
-		}
-		if slices.ContainsFunc(nodes, ownsRegions) {
-			return []health.Problem{health.StoreLacksDataVersion(store, n.ID, n.CohortVersion)}
-		}
-	}
-	return nil
-}
-
 // dataVersionNotices returns one notice if any live datanode lacks the data version of its cohort.
 // Drained nodes don't count, because they get no replicas anyway.
 func dataVersionNotices(s *snapshot) []health.Problem {
