@@ -73,17 +73,21 @@ func checkReservation(field, text string) error {
 // is the table's current encoded record, or nil. Unchanged options pass, because releases store
 // them without a check. For the same reason, appliers must not call CheckOptions.
 func CheckOptions(v state.View, options map[string]string, value []byte) error {
-	needed, err := checkOptions(v, options, decodeOptions(value))
-	isTooOld := func(m *storagepb.MemberRecord) bool { return machine.CommandVersion(m) < needed }
-	if needed == 0 || slices.ContainsFunc(machine.Members(v), isTooOld) {
+	tooNew, err := checkOptions(v, options, decodeOptions(value))
+	isTooOld := func(m *storagepb.MemberRecord) bool { return machine.CommandVersion(m) < tooNew.Since }
+	if tooNew.Since == 0 || slices.ContainsFunc(machine.Members(v), isTooOld) {
 		return err
 	}
-	return metasrv.ErrNotReady.With("limits need cluster version %d. The cluster has version %d, and will rise to the needed version",
-		needed, v.ClusterVersion())
+	subject := tooNew.Name + " needs"
+	if schema.IsLimit(tooNew.Name) {
+		subject = "limits need"
+	}
+	return metasrv.ErrNotReady.With("%s cluster version %d. The cluster has version %d, and will rise to the needed version",
+		subject, tooNew.Since, v.ClusterVersion())
 }
 
-// checkOptions returns the first error. needed is 0, unless the error is ErrClusterVersion.
-func checkOptions(v state.View, options, stored map[string]string) (needed uint32, err error) {
+// checkOptions returns the first error. With ErrClusterVersion, it also returns the option.
+func checkOptions(v state.View, options, stored map[string]string) (tooNew Option, err error) {
 	for _, o := range knownOptions {
 		text, isSet := options[o.Name]
 		before, wasSet := stored[o.Name]
@@ -95,12 +99,12 @@ func checkOptions(v state.View, options, stored map[string]string) (needed uint3
 		field := "schema.options[" + o.Name + "]"
 		switch err := o.check(field, text); {
 		case err != nil:
-			return 0, err
+			return Option{}, err
 		case limit < reserved:
-			return 0, metasrv.InvalidArgument(field, "is %d, but must not be below the %d that %s reserves", limit, reserved, o.reservation)
+			return Option{}, metasrv.InvalidArgument(field, "is %d, but must not be below the %d that %s reserves", limit, reserved, o.reservation)
 		case v.ClusterVersion() < o.Since:
-			return o.Since, metasrv.ErrClusterVersion.With("%s needs cluster version %d: upgrade all members first", o.Name, o.Since)
+			return o, metasrv.ErrClusterVersion.With("%s needs cluster version %d: upgrade all members first", o.Name, o.Since)
 		}
 	}
-	return 0, nil
+	return Option{}, nil
 }

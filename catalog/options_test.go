@@ -113,6 +113,20 @@ func TestOptionWaitsForAVersionThatAllMembersKnow(t *testing.T) {
 	}
 }
 
+// A new row needs no other change for its errors.
+func TestErrorOfARisingVersionNamesTheOption(t *testing.T) {
+	catalog.AddOption(t, "compression", catalog.LimitsMinVersion)
+	view := viewAt(t, catalog.LimitsMinVersion-1, catalog.LimitsMinVersion)
+	for name, want := range map[string]string{
+		"max_wcu_per_second": "limits need cluster version 5. ",
+		"compression":        "compression needs cluster version 5. ",
+	} {
+		if err := catalog.CheckOptions(view, map[string]string{name: "5"}, nil); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: got %v, want %q", name, err, want)
+		}
+	}
+}
+
 func TestDocumentHasTheKnownOptions(t *testing.T) {
 	want := "| option | meaning | needs cluster version | value in the audit log and events |\n|---|---|---|---|\n"
 	for o := range catalog.KnownOptions() {
