@@ -84,7 +84,8 @@ func ExpiryFails(node metasrv.NodeID, reason string) Problem {
 		drain("Look at its disk and its log. To move its replicas away", node)
 }
 
-// RuleLeftBehind describes the rule of a renamed table. options are the rule's flags for metactl.
+// RuleLeftBehind describes a placement rule that matches only the former name of a table. options
+// are the rule's flags for metactl.
 func RuleLeftBehind(rule, options string, former, current metasrv.TableName) Problem {
 	return rowOf("rule_left_behind").problem("table %s was renamed to %s, so the placement rule %s doesn't apply to it any more", former, current.Table, rule).
 		about(subject{subjectRule, rule}, subject{subjectTable, current.String()}).

@@ -38,7 +38,8 @@ func EndpointUnreachable(endpoint, failure string) Problem {
 		advise("Or correct --endpoints or METACTL_ENDPOINTS")
 }
 
-// EndpointUnknown describes a silent endpoint of no member. members are the responding endpoints.
+// EndpointUnknown describes an unresponsive endpoint that is not in the member list. members lists
+// the endpoints that did respond.
 func EndpointUnknown(endpoint, failure string, members []string) Problem {
 	return rowOf("unknown_endpoint").problem("%s", failure).
 		about(subject{subjectEndpoint, endpoint}).
@@ -112,7 +113,8 @@ func NonVoterNotPromoted(id string) Problem {
 		run("Let it vote", "metactl member promote "+shell.Arg(id))
 }
 
-// MemberWithoutLeader describes a member that sees no leader, often because of a wrong address.
+// MemberWithoutLeader describes a reachable member that sees no leader, although the cluster has
+// one. A likely cause is a wrong raft address for the member.
 func MemberWithoutLeader(id, endpoint, raftAddr, leader string) Problem {
 	return rowOf("member_without_leader").problem("%s at %s doesn't hear the metasrv leader %s", id, endpoint, leader).
 		ofMember(id).
@@ -120,7 +122,8 @@ func MemberWithoutLeader(id, endpoint, raftAddr, leader string) Problem {
 			"metactl member update "+shell.Arg(id, "--raft-addr", shell.Quote(raftAddr)))
 }
 
-// ClaimedByOtherCluster describes a member of two clusters. claim is the process's own message.
+// ClaimedByOtherCluster describes a process that another cluster lists as its member. claim is the
+// process's own message.
 func ClaimedByOtherCluster(id, claim string) Problem {
 	return rowOf("claimed_by_other_cluster").problem("%s", claim).
 		ofMember(id).
@@ -145,7 +148,8 @@ type EndpointIncarnation struct {
 	Generation uint64
 }
 
-// ClusterIncarnationMismatch describes two endpoints of different incarnations of a cluster.
+// ClusterIncarnationMismatch describes two endpoints that belong to different incarnations of a
+// cluster.
 func ClusterIncarnationMismatch(cluster uint64, one, other EndpointIncarnation) Problem {
 	description := fmt.Sprintf("%s and %s belong to different incarnations of cluster %d (%016x and %016x), before and after a restore or a recovery",
 		one.Endpoint, other.Endpoint, cluster, one.ID, other.ID)
@@ -211,7 +215,8 @@ func LeaderNotReady(id string) Problem {
 		run("That takes some seconds. Wait for it", cmdAwaitElection)
 }
 
-// MemberStarting describes a member that is starting or stopping.
+// MemberStarting describes a member that can't report the cluster's health, because it is starting
+// or stopping.
 func MemberStarting() Problem {
 	return rowOf("member_starting").problem("the member is starting or stopping").
 		run("Ask another member, or wait", cmdAwaitCatchUp)
@@ -229,14 +234,16 @@ func StatsUnavailable(err error) Problem {
 		run("Give it more time", "metactl status --timeout 30s")
 }
 
-// StatesDiverged describes members whose states have no majority. cause lists the members.
+// StatesDiverged describes diverged state machines, where no majority of members has the same
+// state. cause lists the members.
 func StatesDiverged(cause string) Problem {
 	return rowOf("states_diverged").problem("writes are refused: %s", cause).
 		inspect("Keep all data folders. Save the state of each member", "metactl snapshot save FILE --stale --endpoints HOST:PORT").
 		run("Find out which one is right, and start the cluster from it", "metasrv restore")
 }
 
-// DiskFull describes full disks of members. full is the server's message, which names them.
+// DiskFull describes a full disk on one member or on a majority. full is the server's
+// message, which identifies the members.
 func DiskFull(full string, members []string) Problem {
 	return rowOf("member_disk_full").problem("%s", full).
 		about(subjects(subjectMember, members)...).

@@ -66,8 +66,9 @@ func RuleViolated(rule string, n uint64, region metasrv.RegionID, obstacle strin
 	return p.withPlacementFix(c)
 }
 
-// NodesOverbooked describes an overbooked datanode, and counts the others. someExcluded is true if
-// any table is excluded from moves.
+// NodesOverbooked describes a datanode whose reserved throughput exceeds its capacity.
+// otherNodeCount is the number of other overbooked datanodes. someExcluded is true if any table is
+// excluded from moves.
 func NodesOverbooked(node metasrv.NodeID, otherNodeCount int, c PlacementFixMode, someExcluded bool) Problem {
 	text := fmt.Sprintf("tables reserve more throughput on node %d than it can serve", node)
 	text += countOthers("The same holds for", otherNodeCount, "more node")

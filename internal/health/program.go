@@ -8,7 +8,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// NodeLacksAbilities describes a downgraded datanode, and counts the other such datanodes.
+// NodeLacksAbilities describes a datanode that was downgraded while it has replicas of tables that
+// require the missing abilities. otherNodeCount is the number of other such datanodes.
 func NodeLacksAbilities(node metasrv.NodeID, missing metasrvpb.AbilitySet, replicas, otherNodeCount int) Problem {
 	text := fmt.Sprintf("node %d lacks %s, required by %s on it, so requests may fail or return outdated rows",
 		node, missing.Phrase(), plural.Count(uint64(replicas), "replica"))
@@ -18,8 +19,9 @@ func NodeLacksAbilities(node metasrv.NodeID, missing metasrvpb.AbilitySet, repli
 		drain("Upgrade the datanode again, or move its replicas away", node)
 }
 
-// NodeLacksDataVersion describes a datanode, and counts the other such datanodes. build is a build
-// that supports the version, or "".
+// NodeLacksDataVersion describes a datanode whose program doesn't support the data version of its
+// cohort. build is a build that supports the version, or "". otherNodeCount is the number of other
+// such datanodes.
 func NodeLacksDataVersion(node metasrv.NodeID, supported *metasrvpb.DataVersionRange, version uint32, build string, otherNodeCount int) Problem {
 	text := fmt.Sprintf("node %d gets no replicas, because its program supports only data %s, and its cohort uses version %d",
 		node, supported.Phrase(), version)
@@ -34,7 +36,8 @@ func NodeLacksDataVersion(node metasrv.NodeID, supported *metasrvpb.DataVersionR
 		drain("Or take the datanode out", node)
 }
 
-// StoreLacksDataVersion describes a shared store with regions. node is one of its datanodes.
+// StoreLacksDataVersion describes a shared store with regions, whose running datanodes don't
+// support its data version. node is one of them.
 func StoreLacksDataVersion(store metasrv.StoreID, node metasrv.NodeID, version uint32) Problem {
 	return rowOf("store_lacks_data_version").problem("no running datanode of shared store %d supports data version %d, which its regions need", store, version).
 		suchAs(nodeSubject(node)).
@@ -42,7 +45,8 @@ func StoreLacksDataVersion(store metasrv.StoreID, node metasrv.NodeID, version u
 		awaitRegions()
 }
 
-// SchemaNotApplied describes a replica, and counts the other nodes with such replicas.
+// SchemaNotApplied describes a replica that doesn't store the schema of its table. otherNodeCount
+// is the number of other nodes with such replicas.
 func SchemaNotApplied(node metasrv.NodeID, region metasrv.RegionID, reason string, otherNodeCount int) Problem {
 	text := fmt.Sprintf("node %d can't apply the schema of table %d to region %s, and refuses requests that need it: %s", node, region.Table(), region, reason)
 	text += countOthers("Also affected:", otherNodeCount, "more node")
@@ -52,7 +56,8 @@ func SchemaNotApplied(node metasrv.NodeID, region metasrv.RegionID, reason strin
 			Move{region, node})
 }
 
-// LimitNotEnforced describes a datanode that ignores limits, and counts the other such datanodes.
+// LimitNotEnforced describes a datanode that has replicas of a limited table, but enforces no
+// limits. otherNodeCount is the number of other such datanodes.
 func LimitNotEnforced(node metasrv.NodeID, table metasrv.TableName, otherNodeCount int) Problem {
 	text := fmt.Sprintf("node %d enforces no throughput limits, so table %s can exceed its limit", node, table)
 	text += countOthers("Limits have no effect on", otherNodeCount, "more node")

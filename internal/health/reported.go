@@ -59,7 +59,8 @@ func hasProblem(problems []*metasrvpb.Problem, kind, member string) bool {
 	return slices.ContainsFunc(problems, func(p *metasrvpb.Problem) bool { return p.GetKind() == kind && p.GetMember() == member })
 }
 
-// LeaderLacksCommittedEntries describes the member that keeps these entries.
+// LeaderLacksCommittedEntries describes a member with committed entries that the metasrv leader
+// lacks.
 func LeaderLacksCommittedEntries(id string, conflict error) Problem {
 	return rowOf(KindLostEntries).problem("%s", conflict.Error()).
 		ofMember(id).
@@ -68,7 +69,8 @@ func LeaderLacksCommittedEntries(id string, conflict error) Problem {
 		run("To give up the writes of "+id+", replace it", "metactl member remove "+shell.Arg(id))
 }
 
-// DuplicateMember describes two processes of one member. location says where they run.
+// DuplicateMember describes two processes that run as one member, on copies of one data folder.
+// location describes where they run.
 func DuplicateMember(id, location string) Problem {
 	return rowOf("copied_member").problem("member %s runs %s. The two processes have copies of one data folder, and accept different writes", id, location).
 		ofMember(id).
@@ -76,7 +78,8 @@ func DuplicateMember(id, location string) Problem {
 		run("Then stop the one that the nodes should not use, on its machine", cmdDisableMember)
 }
 
-// UnreachableFromNodes describes a member whose client port the given nodes can't reach.
+// UnreachableFromNodes describes a member whose client port is unreachable from the given nodes,
+// although other members are reachable.
 func UnreachableFromNodes(id, addr string, nodes []uint64) Problem {
 	return rowOf("unreachable_member").problem("%s, such as node %d, could reach other members, but not member %s at %s",
 		plural.Count(uint64(len(nodes)), "node"), nodes[0], id, addr).
@@ -94,7 +97,8 @@ func UnreachableFromClients(id, addr string) Problem {
 		run("If this stays after the repair, let the clients try again", "metactl member transfer-leader "+shell.Arg(id))
 }
 
-// ClientPortHangs describes a member whose client port times out with the message failure.
+// ClientPortHangs describes a member that is active in raft, but whose client port times out.
+// failure is the error message.
 func ClientPortHangs(id, failure string, leads bool) Problem {
 	p := rowOf("client_port_hangs").problem("%s, although the other members hear member %s", failure, id).ofMember(id)
 	if leads {
@@ -148,7 +152,8 @@ func DiskSlow(id string, write time.Duration) Problem {
 		run("Look for other load on that disk, or move the data folder to a faster one. Then wait", cmdAwaitElection)
 }
 
-// HeartbeatsSlowedDown describes a metasrv leader that keeps up only at a slower pace.
+// HeartbeatsSlowedDown describes a metasrv leader that has lengthened the heartbeat interval and
+// the lease, and keeps up at that pace.
 func HeartbeatsSlowedDown(interval, lease time.Duration) Problem {
 	return rowOf("overloaded_leader").problem(
 		"the metasrv leader fell behind with heartbeats. It now asks for one every %s, and grants leases of %s, so failover takes that long",
@@ -229,7 +234,8 @@ func PromotionPending(id string) Problem {
 		run("If that lasts, this says why", "metactl member promote "+shell.Arg(id))
 }
 
-// NodeBreaksProtocol describes a mistake of a node, and counts the other nodes with mistakes.
+// NodeBreaksProtocol describes a mistake in the heartbeats of a node. otherNodeCount is the number
+// of other nodes with mistakes.
 func NodeBreaksProtocol(node metasrv.NodeID, mistake string, otherNodeCount int) Problem {
 	text := fmt.Sprintf("node %d breaks the heartbeat protocol: %s", node, mistake)
 	text += countOthers("Also affected:", otherNodeCount, "more node")
@@ -245,8 +251,9 @@ func NodesShareAddress(nodes []metasrv.NodeID, addr string) Problem {
 		run("Restart one of them with the address at which other nodes reach it. Then wait", cmdAwaitElection)
 }
 
-// WrongNodeAtAddress describes a datanode, and counts the other such datanodes. caller is the node
-// that has reached another node at addr, and refusal is the error it received.
+// WrongNodeAtAddress describes a datanode whose address is answered by a different node. caller is
+// the node that detected this, and refusal is the error it received. otherNodeCount is the number
+// of other affected datanodes.
 func WrongNodeAtAddress(node metasrv.NodeID, addr string, down bool, caller metasrv.NodeID, refusal string, otherNodeCount int) Problem {
 	text := fmt.Sprintf("another node responds at %s, the address of datanode %d. So requests for that datanode fail. Node %d was told: %s", addr, node, caller, refusal)
 	text += countOthers("The same holds for", otherNodeCount, "more datanode")
@@ -261,7 +268,8 @@ func WrongNodeAtAddress(node metasrv.NodeID, addr string, down bool, caller meta
 		run(fmt.Sprintf("Otherwise restart node %d with the address at which other nodes reach it. Then wait", node), cmdAwaitElection)
 }
 
-// ImplausibleNodeStats describes a node with one of its values, and counts the other such nodes.
+// ImplausibleNodeStats describes a node that keeps reporting implausible stats. example is one such
+// value. otherNodeCount is the number of other affected nodes.
 func ImplausibleNodeStats(node metasrv.NodeID, example string, otherNodeCount int) Problem {
 	text := fmt.Sprintf("node %d keeps reporting implausible stats, such as %s", node, example)
 	text += countOthers("The same holds for", otherNodeCount, "more node")
@@ -285,7 +293,8 @@ func StoreNotListed(waitsFor string) Problem {
 		run("Start a datanode of that store if none runs. Then wait", cmdAwaitCatchUp)
 }
 
-// TableDropsBlocked describes dropped tables that wait for datanodes that are down, such as node.
+// TableDropsBlocked describes dropped tables whose cleanup is blocked by datanodes that are down.
+// node is one of those datanodes.
 func TableDropsBlocked(tables uint64, node metasrv.NodeID) Problem {
 	return rowOf("drop_blocked").problem("the removal of %s waits for datanodes that are down, such as node %d", plural.Count(tables, "dropped table"), node).
 		suchAs(nodeSubject(node)).

@@ -22,14 +22,16 @@ func Quarantined(cluster uint64) Problem {
 		run("Then confirm it", fmt.Sprintf("metactl quarantine end %d", cluster))
 }
 
-// TablesOrphaned describes n tables newer than the backup, which the restore could not rebuild.
+// TablesOrphaned describes n tables that were created after the backup, and that the restore could
+// not rebuild from the datanodes.
 func TablesOrphaned(cluster, n uint64) Problem {
 	return rowOf("orphaned_tables").problem("datanodes keep the replicas of %s that the restored state lacks", plural.Count(n, "table")).
 		inspect("Look at the reason and the ids", "metactl quarantine show").
 		run("To drop the rows of one of them", fmt.Sprintf("metactl quarantine end %d --accept-data-loss --table ID", cluster))
 }
 
-// TablesRenamed describes tables that a restore has recovered under new names.
+// TablesRenamed describes tables that a restore recovered under new names, because their original
+// names were taken.
 func TablesRenamed(names []string) Problem {
 	return rowOf("renamed_tables").problem("%s came back under another name after the restore, such as %s",
 		plural.Count(uint64(len(names)), "table"), names[0]).
@@ -39,7 +41,8 @@ func TablesRenamed(names []string) Problem {
 			"metactl table alter TABLE --rename NAME")
 }
 
-// BackupOverdue describes overdue backups. last is the time of the last good one, or zero.
+// BackupOverdue describes overdue scheduled backups. last is the time of the last successful
+// backup, or zero if there is none.
 func BackupOverdue(store string, last time.Time) Problem {
 	description := "no good backup is known in " + store
 	if !last.IsZero() {
@@ -50,7 +53,8 @@ func BackupOverdue(store string, last time.Time) Problem {
 		run("Until that is fixed, save a backup yourself", "metactl snapshot save FILE")
 }
 
-// OtherIncarnationCalls describes the senders that the nodes refuse. senders may be empty.
+// OtherIncarnationCalls describes the senders of a restored cluster whose requests the nodes
+// refuse. senders may be empty.
 func OtherIncarnationCalls(nodes []metasrv.NodeID, senders []string) Problem {
 	from := "a restored copy of this cluster"
 	if len(senders) > 0 {
@@ -82,7 +86,8 @@ func RebuildStillSet(id string) Problem {
 		run("Remove the setting, and restart it on its machine", cmdRestartMember)
 }
 
-// RetainedTablesRestored describes dropped tables from a backup. example is one of them.
+// RetainedTablesRestored describes dropped tables from a backup, which metasrv never purges by
+// itself. example is one of them.
 func RetainedTablesRestored(tables uint64, example metasrv.TableID) Problem {
 	return rowOf("retained_tables_restored").problem("the restored state has %s that may have been undropped later, so metasrv keeps the rows",
 		plural.Count(tables, "dropped table")).
@@ -104,7 +109,8 @@ type TableBackups struct {
 	Error string
 }
 
-// TableBackupsStopped describes tables whose backups are overdue. first is one of them.
+// TableBackupsStopped describes tables without a backup for twice their usual interval. first is
+// one of these tables.
 func TableBackupsStopped(tables uint64, first TableBackups) Problem {
 	name := first.Table.String()
 	description := fmt.Sprintf("the backups of %s have stopped: %s had one every %s until %s",

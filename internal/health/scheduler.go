@@ -22,7 +22,8 @@ func SchedulerPaused(end time.Time, reason string) Problem {
 		run("Failover and repairs go on. To end the pause", "metactl scheduler resume")
 }
 
-// PolicyDowngraded describes a policy that was set back. retryAtMs is when it acts again, or 0.
+// PolicyDowngraded describes a scheduler policy that metasrv has downgraded from mode "auto" to
+// "advise". retryAtMs is when it returns to "auto", or 0.
 func PolicyDowngraded(policy, reason string, retryAtMs int64) Problem {
 	if retryAtMs != 0 {
 		reason += ". It tries again at " + time.UnixMilli(retryAtMs).UTC().Format(time.DateTime+" UTC")
@@ -34,7 +35,8 @@ func PolicyDowngraded(policy, reason string, retryAtMs int64) Problem {
 		run("To leave it so", "metactl scheduler set "+policy+" advise")
 }
 
-// NodesFlapping describes a flapping datanode, and counts the others.
+// NodesFlapping describes a flapping datanode. otherNodeCount is the number of other flapping
+// datanodes.
 func NodesFlapping(node metasrv.NodeID, otherNodeCount int) Problem {
 	text := fmt.Sprintf("node %d has come back several times in a row, so no policy moves its regions or gives it region leaders", node)
 	text += countOthers("The same holds for", otherNodeCount, "more node")
@@ -43,7 +45,8 @@ func NodesFlapping(node metasrv.NodeID, otherNodeCount int) Problem {
 		drain("This ends when it has stayed for 2 to 32 minutes. Look for the cause in its log. If it goes on, move its replicas away", node)
 }
 
-// FailoverAwaitsLeaseExpiry describes regions that wait. wait names the datanode and the time.
+// FailoverAwaitsLeaseExpiry describes regions that can't fail over until a datanode's lease
+// expires. wait is a message with the datanode and the time.
 func FailoverAwaitsLeaseExpiry(node metasrv.NodeID, wait string) Problem {
 	return rowOf(KindLeaseWait).problem("%s", wait).
 		AsOutage().

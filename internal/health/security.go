@@ -85,7 +85,8 @@ func IsBlockedOnlyByTLS(s *metasrvpb.StatusResponse) bool {
 	return hasTLSProblem(s.GetProblems()) && !JoinWaitOf(s).MemberSilent
 }
 
-// NodeTLSFailures describes failed TLS handshakes, which may explain why nodes are silent.
+// NodeTLSFailures describes TLS handshake failures on a member, which may explain why some nodes
+// send no heartbeats.
 func NodeTLSFailures(member, refusal string) Problem {
 	return rowOf("node_tls").problem("nodes are silent, and TLS connections to member %s fail, such as one %s", member, refusal).
 		ofMember(member).

@@ -99,7 +99,8 @@ func SettingsDiffer(all MemberSettings) Problem {
 	return p
 }
 
-// PeerIdentityUnchecked describes members whose raft port accepts any certificate of their CA.
+// PeerIdentityUnchecked describes members whose raft port accepts any certificate signed by their
+// CA as a peer.
 func PeerIdentityUnchecked(ids []string) Problem {
 	return rowOf("peer_identity_unchecked").problem(
 		"the raft port of %s accepts any certificate of its CA as a member, so other workloads of that CA can read and change everything",

@@ -80,7 +80,8 @@ func LinksFail(links []nodehealth.Link) Problem {
 		run("Look at the network between them, then wait", cmdAwaitElection)
 }
 
-// RequestsFail describes n regions in which a frontend's requests fail. r is one of them.
+// RequestsFail describes n regions in which the requests of a frontend have long failed. r is one
+// of them.
 func RequestsFail(n uint64, r nodehealth.FailingRegion) Problem {
 	text := fmt.Sprintf("the requests of frontend %s to region %s on node %d keep failing: %s", r.Frontend, r.Region, r.Node, r.Error)
 	if n > 1 {
