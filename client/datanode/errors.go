@@ -61,6 +61,9 @@ type InvalidRouteError struct {
 	LeaderEpoch  uint64
 	ConfVersion  uint64
 	RouteVersion uint64
+	// LostSequence is not 0 if a follower refuses its region leader, because that leader has lost
+	// this entry of its own epoch. The leader then resigns.
+	LostSequence uint64
 }
 
 func (s ReplicaState) invalidRoute(message string) error {
@@ -76,7 +79,7 @@ func (e *InvalidRouteError) GRPCStatus() *status.Status { return Status(e, error
 func (e *InvalidRouteError) numbers() map[string]*uint64 {
 	return map[string]*uint64{
 		"region_id": (*uint64)(&e.Region), "replica_id": (*uint64)(&e.Replica),
-		"leader_epoch": &e.LeaderEpoch, "conf_version": &e.ConfVersion, "route_version": &e.RouteVersion,
+		"leader_epoch": &e.LeaderEpoch, "conf_version": &e.ConfVersion, "route_version": &e.RouteVersion, "lost_sequence": &e.LostSequence,
 	}
 }
 

@@ -2,8 +2,9 @@ package datanode
 
 import (
 	"context"
-	"github.com/metasrv/metasrv/client/datanode/internal/leader"
 	"time"
+
+	"github.com/metasrv/metasrv/client/datanode/internal/leader"
 )
 
 const (

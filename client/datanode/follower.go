@@ -138,6 +138,7 @@ func (f *Follower) response(ack *Ack, err error) leader.Response {
 		r := leader.Response{Err: err, Disconnected: errors.Is(err, ErrDisconnected)}
 		if e, invalid := AsInvalidRoute(err); invalid {
 			r.Epoch = e.LeaderEpoch
+			r.Contradicts = e.LostSequence != 0
 		}
 		return r
 	}

@@ -51,7 +51,7 @@ func (l *leadership) now() leader.Now {
 	}}
 }
 
-// step runs event under l.mu, and then does what the core asks for. All use of the core is a step.
+// step runs event under l.mu, and then does what the core asks for. Each event is a step.
 func (l *leadership) step(event func()) {
 	g, cfg := l.region, &l.region.m.cfg
 	out := l.stepLocked(event)
@@ -110,6 +110,8 @@ func (l *leadership) applyConfig(c *metasrvpb.RegionConfig) {
 
 // await polls r until it has succeeded or failed.
 func (l *leadership) await(ctx context.Context, r *leader.Request) error {
+	var deadline time.Time
+	var timeout <-chan time.Time
 	for {
 		var changed <-chan struct{}
 		var err error
@@ -118,11 +120,15 @@ func (l *leadership) await(ctx context.Context, r *leader.Request) error {
 		if changed == nil {
 			return err
 		}
+		if !r.Deadline.Equal(deadline) {
+			deadline = r.Deadline
+			timeout = time.After(time.Until(deadline))
+		}
 		select {
 		case <-changed:
 		case <-l.ctx.Done():
 		case <-ctx.Done():
-		case <-time.After(time.Until(r.Deadline)):
+		case <-timeout:
 		}
 	}
 }
@@ -153,8 +159,8 @@ func (l *leadership) checkRoute(rule func(*leader.Leader) error) (err error) {
 	return nil
 }
 
-// tick lets the core change the in-sync set. joins counts down the followers that may join.
-func (l *leadership) tick(elapsed time.Duration, joins *int) {
+// tick lets the core change the in-sync set. All leaderships of a tick share budget.
+func (l *leadership) tick(elapsed time.Duration, budget *leader.Budget) {
 	m := l.region.m
 	advice := m.advice()
 	var stalled bool
@@ -163,7 +169,7 @@ func (l *leadership) tick(elapsed time.Duration, joins *int) {
 	mayShrink := stalled && m.conditionOf(m.cfg.Store.ProbeDisk()) != diskFails
 	l.step(func() {
 		if l.ctx.Err() == nil {
-			l.core.Reconcile(l.now(), mayShrink, joins)
+			l.core.Reconcile(l.now(), mayShrink, budget)
 		}
 	})
 }

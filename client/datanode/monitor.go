@@ -45,8 +45,9 @@ func (m *Manager) monitor() {
 		elapsed, all := min(time.Since(last), 2*monitorInterval), m.leaderships()
 		last = time.Now()
 		joins := max(minJoins, len(all)/joinRounds)
+		budget := leader.Budget{Joins: joins, Probes: 2 * joins}
 		for _, l := range all {
-			l.tick(elapsed, &joins)
+			l.tick(elapsed, &budget)
 		}
 		if time.Since(probed) >= leader.ProbeInterval {
 			probed = last

@@ -85,8 +85,8 @@ func (m *Manager) CatchUpRequest() *metasrvpb.CheckCatchUpRequest {
 			continue
 		}
 		config := m.state(id).Config
-		leader := leader.ReplicaIn(config, config.GetLeaderReplicaId()).GetPeer().GetId()
-		if byLeader[leader]++; byLeader[leader] <= unconfirmedPerLeader && len(request.UnconfirmedRegionIds) < metasrv.MaxUnconfirmedRegions {
+		node := leader.ReplicaIn(config, config.GetLeaderReplicaId()).GetPeer().GetId()
+		if byLeader[node]++; byLeader[node] <= unconfirmedPerLeader && len(request.UnconfirmedRegionIds) < metasrv.MaxUnconfirmedRegions {
 			request.UnconfirmedRegionIds = append(request.UnconfirmedRegionIds, uint64(id))
 		}
 	}

@@ -135,7 +135,8 @@ func (m *Manager) Follow(ctx context.Context, route *Route, store func() error) 
 		case !leader.MayFollow(route, state.Epoch, state.Role):
 			return state.invalidRoute(fmt.Sprintf("the replica doesn't follow a leader of epoch %d", epoch))
 		case leader.Contradicts(route, leader.Position(state.LogEnd)):
-			return state.invalidRoute("the region leader has lost writes of its own epoch, so its data folder is an older copy")
+			message := fmt.Sprintf("the region leader's data folder is an older copy: it lacks its own write %d, which replica %s has", state.LogEnd.Seq, state.ID)
+			return &InvalidRouteError{Message: message, Region: g.id, Replica: state.ID, LeaderEpoch: state.Epoch, LostSequence: state.LogEnd.Seq}
 		case epoch > state.Epoch:
 			g.stopLeading(epoch)
 			if state.Epoch, state.Demoted = epoch, false; state.Role == leaderRole {

@@ -134,8 +134,18 @@ func TestFollowRefusesAContradictingLog(t *testing.T) {
 			_, err := w.m.Follow(w.t.Context(), route, func() error { return nil })
 			return err
 		}
-		w.wantInvalidRoute("a leader with an older entry 5", follow(Position{1, 5}))
+		refusal := ToGRPC(follow(Position{1, 5}))
+		w.wantInvalidRoute("a leader with an older entry 5", refusal)
 		w.want("a leader that must learn of the longer log", follow(Position{1, 4}), nil)
 		w.want("a leader that has only restarted", follow(Position{2, 7}), nil)
+
+		w.locked(func() {
+			w.state.Epoch = 1
+			w.follower = func(Position) (*Ack, error) { return nil, refusal }
+		})
+		w.promote(configWith(2, 1, inSync()))
+		if w.m.region(testRegion).checkNotResigned(2) == nil {
+			w.t.Error("a leader that gets this refusal doesn't resign")
+		}
 	})
 }

@@ -25,7 +25,7 @@ var rareLeaderChecks = []safetyCheck{
 	{
 		name:   "a leader without a lease verifies no log",
 		module: ".", file: leaderRules + "fork.go", pkg: "./" + leaderRules, test: "TestFollowerOnAnOldDiskMeetsAReplacedLeader",
-		original: "case !f.sentWithLease:", mutated: "case false:",
+		original: "case !f.verifies:", mutated: "case false:",
 	},
 }
 

@@ -24,8 +24,9 @@ type Follower struct {
 	// began. keepsUp is true if that request has reached target.
 	target, targetSchema uint64
 	keepsUp              bool
-	// sentWithLease is true if the leader had a lease when the last request began.
-	sentWithLease bool
+	// verifies is true if the leader was verified and had a lease when the last request began.
+	// verified is true if that holds for the last request with an Ack.
+	verifies, verified bool
 	// match is the last Ack. matchKnown is false after a failure. compared is true from the first
 	// Ack on, which would have shown that the leader runs on an old copy of its disk.
 	match                Position
@@ -66,7 +67,8 @@ func (f *Follower) configure(config *metasrvpb.ReplicaConfig, endJoin bool) {
 	f.config = config
 	f.joining = f.joining && !endJoin
 	if was && !f.required() { // it must show again that it keeps up
-		f.matchKnown, f.stableFor = false, 0
+		f.matchKnown = false
+		f.stableFor = 0
 	}
 	f.l.out.Send = append(f.l.out.Send, f)
 }
@@ -98,8 +100,9 @@ func (f *Follower) BeginSend(now Now) (due bool) {
 		return false
 	}
 	f.probesSent = f.probesWanted
-	f.target, f.targetSchema = f.l.last, f.l.schemaVersion
-	f.sentWithLease = now.Lease.Valid
+	f.target = f.l.last
+	f.targetSchema = f.l.schemaVersion
+	f.verifies = f.l.verified && now.Lease.Valid
 	return true
 }
 
@@ -136,10 +139,12 @@ type Response struct {
 	// write that was being stored at that time.
 	LogEnd uint64
 	// Err is not nil after a failure. Disconnected is true if the connection was refused or has
-	// broken. Epoch is the follower's epoch, if it has refused the route.
+	// broken. Epoch is the follower's epoch, if it has refused the route. Contradicts is true if
+	// the function of that name was its reason.
 	Err          error
 	Disconnected bool
 	Epoch        uint64
+	Contradicts  bool
 }
 
 // Receive ends the request to f. It reports whether the next one may follow without a pause.
@@ -153,7 +158,9 @@ func (l *Leader) Receive(f *Follower, r Response, now Now) (again bool) {
 		f.matchKnown = f.idle() && f.config.GetInSync()
 		f.stableFor = 0
 	}
-	l.notify(now)
+	if l.out.NewerEpoch == 0 && l.out.Resign == nil { // or else the requests end with the leadership
+		l.notify(now)
+	}
 	return again
 }
 
@@ -163,6 +170,8 @@ func (l *Leader) checkResponse(f *Follower, r Response) error {
 	case r.Err != nil:
 		if r.Epoch > l.epoch {
 			l.out.NewerEpoch = r.Epoch
+		} else if r.Contradicts {
+			l.out.Resign = r.Err
 		}
 		return r.Err
 	case r.Ack == nil:
@@ -186,12 +195,17 @@ func (f *Follower) acknowledge(ack *datanodepb.Ack, at time.Time) (news bool) {
 	if match.Seq > f.match.Seq || match.Seq >= f.l.last {
 		f.stalledFor = 0
 	}
-	f.match, f.matchKnown, f.compared = match, true, true
+	f.match = match
+	f.matchKnown = true
+	f.compared = true
+	f.verified = f.verifies
 	f.keepsUp = match.Seq >= f.target
 	f.schemaVersion = ack.GetSchemaVersion()
 	f.probesAnswered = f.probesSent
-	f.incarnation, f.ackedAt = ack.GetIncarnation(), at
-	f.silentFor, f.nodeSilent = 0, false
+	f.incarnation = ack.GetIncarnation()
+	f.ackedAt = at
+	f.silentFor = 0
+	f.nodeSilent = false
 	return news
 }
 

@@ -74,7 +74,8 @@ func (l *Leader) markVerified() {
 		return
 	}
 	l.verified = true
-	l.out.Verified, l.out.Changed = true, true
+	l.out.Verified = true
+	l.out.Changed = true
 	for _, f := range l.followers {
 		f.probe()
 	}
@@ -110,17 +111,19 @@ func (f *Follower) addForks(route *datanodepb.Route) {
 	switch {
 	case !l.verified: // the comparison itself removes the entries of earlier epochs
 		route.Forks = append(slices.Clip(route.Forks), l.newFork(l.epoch))
-	case !f.sentWithLease: // a successor may have acknowledged more
+	case !f.verifies: // without a lease, a successor may have acknowledged more
 		route.VerifiedSequence = new(uint64(math.MaxUint64))
 	default: // an earlier process of the follower may have acknowledged more than is committed
 		route.VerifiedSequence = new(max(l.LastAcknowledged().Seq, f.match.Seq))
 	}
 }
 
-// verifyIdleFollowers probes the followers whose last request could not verify their logs.
-func (l *Leader) verifyIdleFollowers(lease Lease) {
+// verifyIdleFollowers probes the followers whose last response could not verify their logs.
+func (l *Leader) verifyIdleFollowers(lease Lease, budget *Budget) {
 	for _, f := range l.followers {
-		if lease.Valid && l.verified && !f.sentWithLease && f.idle() {
+		probing := f.err == nil && f.probesAnswered < f.probesWanted
+		if lease.Valid && l.verified && !f.verified && f.idle() && !probing && budget.Probes > 0 {
+			budget.Probes--
 			f.probe()
 		}
 	}

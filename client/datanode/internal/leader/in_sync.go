@@ -33,11 +33,14 @@ func (l *Leader) checkMinInSync() error {
 	return nil
 }
 
+// Budget is what all leaders of a node may still begin in one tick. A burst would delay writes.
+type Budget struct{ Joins, Probes int }
+
 // Reconcile asks metasrv for another in-sync set if followers have stalled or caught up, or for a
-// fork. Without mayShrink, stalled followers stay. joins counts down the followers that may join.
-func (l *Leader) Reconcile(now Now, mayShrink bool, joins *int) {
+// fork. Without mayShrink, stalled followers stay.
+func (l *Leader) Reconcile(now Now, mayShrink bool, budget *Budget) {
 	l.refresh(now.Lease)
-	l.verifyIdleFollowers(now.Lease)
+	l.verifyIdleFollowers(now.Lease, budget)
 	if l.pendingChange != nil {
 		l.withdrawRemoval(now.Time)
 		return
@@ -56,14 +59,14 @@ func (l *Leader) Reconcile(now Now, mayShrink bool, joins *int) {
 			changes = true
 		case f.config.GetInSync():
 			set = append(set, f.ID())
-		case !f.mayJoin() || *joins <= 0 && !waited:
+		case !f.mayJoin() || budget.Joins <= 0 && !waited:
 		case f.silentFor >= rejoinDelay:
 			f.probe() // in an idle region, it may have died unnoticed
 		default:
 			// Writes wait for it from now on, so it has every acknowledged write when metasrv
 			// commits the change. In a busy region, only that wait lets it catch up.
 			f.joining = true
-			*joins--
+			budget.Joins--
 			if f.caughtUp() && f.probesAnswered >= f.joinProbe {
 				set = append(set, f.ID())
 				changes = true
@@ -79,7 +82,8 @@ func (l *Leader) Reconcile(now Now, mayShrink bool, joins *int) {
 		fork = l.planFork(set)
 	}
 	if changes || fork != nil {
-		l.requestedAt, l.leasedAtRequest = now.Time, now.Lease.Granted
+		l.requestedAt = now.Time
+		l.leasedAtRequest = now.Lease.Granted
 		l.ask(set, fork)
 	}
 }

@@ -43,7 +43,7 @@ type Output struct {
 type Start struct {
 	Region  metasrv.RegionID
 	Replica metasrv.ReplicaID
-	// Config has the epoch. Configure must follow, before any other event.
+	// Config has the epoch. Configure must follow, before the first lease.
 	Config        *metasrvpb.RegionConfig
 	Epoch         uint64
 	LogEnd        Position

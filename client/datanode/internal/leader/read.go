@@ -9,7 +9,7 @@ import (
 // BeforeRead returns a request that succeeds only if no other replica had begun to lead at some
 // moment after the call. A lease shows that. Without a lease, all required followers must still
 // accept the epoch.
-func BeforeRead() *Request { return &Request{steps: []step{awaitComparison, awaitConfirmation}} }
+func BeforeRead() *Request { return &Request{steps: beforeRead} }
 
 func awaitComparison(l *Leader, r *Request, now Now) error {
 	if err := l.awaitFollowers(r, now, confirmTimeout, func(f *Follower) bool { return f.compared }); err != nil {
@@ -35,7 +35,7 @@ func awaitConfirmation(l *Leader, r *Request, now Now) error {
 // AfterRead returns the request that must succeed before a client gets the result of a read, which
 // may have seen the log up to logEnd.
 func AfterRead(logEnd uint64) *Request {
-	return &Request{steps: []step{awaitSeenWrites}, index: logEnd}
+	return &Request{steps: afterRead, index: logEnd}
 }
 
 func awaitSeenWrites(l *Leader, r *Request, now Now) error {

@@ -48,6 +48,16 @@ type Request struct {
 // A step returns nil if the request may go on, ErrPending if it must wait, or why it fails.
 type step func(l *Leader, r *Request, now Now) error
 
+// These are the steps of reads and writes. No follower takes part in a write that stores nothing,
+// so it needs the steps of a read.
+var (
+	beforeAppend     = []step{awaitEarlierWrites, awaitVerification}
+	afterAppend      = []step{awaitWrite}
+	afterEmptyAppend = []step{awaitComparison, awaitConfirmation, awaitWrite}
+	beforeRead       = []step{awaitComparison, awaitConfirmation}
+	afterRead        = []step{awaitSeenWrites}
+)
+
 // Poll advances r. It returns nil once r has taken all its steps, ErrPending, or why r has failed.
 func (l *Leader) Poll(r *Request, now Now) error {
 	l.refresh(now.Lease)

@@ -67,7 +67,7 @@ func (s *simulation) setBackDisk(n *node) {
 	if n.image == nil {
 		return
 	}
-	s.note("node %d goes back to its image of epoch %d with the log %v", n.id, n.image.epoch, n.image.log.end())
+	s.note("node %d goes back to its image of epoch %d with the log %v", n.id, n.image.epoch, format(n.image.log.end()))
 	s.setBack |= n.log.writes() &^ n.image.log.writes()
 	s.anySetBack = true
 	n.setBacks++

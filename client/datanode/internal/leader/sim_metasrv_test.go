@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -56,7 +57,9 @@ func (m *metasrvModel) commit(change func(*metasrvpb.RegionConfig)) {
 	if !next.GetLineage().GetSealed() {
 		m.sealed = nil
 	}
-	m.note("metasrv commits %v", next)
+	if m.tracing {
+		m.note("metasrv commits %s", describe(next))
+	}
 }
 
 func (m *metasrvModel) receive(r report) {
@@ -221,6 +224,23 @@ func (m *metasrvModel) markOutOfSync(n *node) {
 
 func (m *metasrvModel) setSealed(sealed bool) {
 	m.commit(func(next *metasrvpb.RegionConfig) { next.Lineage = &metasrvpb.Lineage{Sealed: sealed} })
+}
+
+func describe(config *metasrvpb.RegionConfig) string {
+	text := fmt.Sprintf("version %d in epoch %d", config.GetConfVersion(), config.GetLeaderEpoch())
+	for _, r := range config.GetReplicas() {
+		role := "is out of sync"
+		if r.GetReplicaId() == config.GetLeaderReplicaId() {
+			role = "leads"
+		} else if r.GetInSync() {
+			role = "is in sync"
+		}
+		text += fmt.Sprintf(", node %d (replica %d) %s", r.GetPeer().GetId(), r.GetReplicaId(), role)
+	}
+	if config.GetLineage().GetSealed() {
+		text += ", sealed"
+	}
+	return text
 }
 
 func inSyncSet(config *metasrvpb.RegionConfig) (ids []uint64) {

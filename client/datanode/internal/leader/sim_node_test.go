@@ -158,7 +158,7 @@ func (n *node) follow(route *datanodepb.Route, log entries) Response {
 		return Response{Err: errors.New("no such replica")}
 	}
 	if !MayFollow(route, n.epoch, n.role) || Contradicts(route, n.log.end()) {
-		return Response{Err: errors.New("invalid route"), Epoch: n.epoch}
+		return Response{Err: errors.New("invalid route"), Epoch: n.epoch, Contradicts: Contradicts(route, n.log.end())}
 	}
 	if epoch > n.epoch {
 		n.stopLeading()
@@ -173,7 +173,7 @@ func (n *node) follow(route *datanodepb.Route, log entries) Response {
 	n.store(epoch, log)
 	n.received |= n.log.writes()
 	end := n.log.end()
-	n.note("node %d follows epoch %d up to %v", n.id, epoch, end)
+	n.note("node %d follows epoch %d up to %v", n.id, epoch, format(end))
 	n.origin.Verified = VerifiedByFollowing(n.origin.Verified, route, end.Seq)
 	return Response{Ack: &datanodepb.Ack{LogEpoch: end.Epoch, LogSequence: end.Seq, SchemaVersion: n.schema, Incarnation: n.incarnation}}
 }
@@ -199,7 +199,7 @@ func (n *node) store(epoch uint64, log entries) {
 // save puts the writes that forks have left behind into the rollback folder.
 func (n *node) save(forks []*metasrvpb.Fork) {
 	if after := SaveAfter(n.log.end(), n.followed, forks); after != n.log.end() {
-		n.note("node %d saves its log after %v", n.id, after)
+		n.note("node %d saves its log after %v", n.id, format(after))
 		for i, e := range n.log {
 			if (Position{e.epoch, uint64(i + 1)}).isAfter(after) {
 				n.saved |= e.write
@@ -232,7 +232,7 @@ func (n *node) assign(replica uint64, config *metasrvpb.RegionConfig) {
 // lead makes the leadership match the disk.
 func (n *node) lead() {
 	if n.leading == nil {
-		n.note("node %d leads epoch %d from %v", n.id, n.epoch, n.log.end())
+		n.note("node %d leads epoch %d from %v", n.id, n.epoch, format(n.log.end()))
 		n.recordLeader(n)
 		n.leading = &leadership{node: n}
 		n.leading.driver = newDriver(n.leading, Start{
@@ -267,9 +267,8 @@ func (n *node) tick(elapsed time.Duration) {
 		return
 	}
 	l.fireTimers()
-	joins := 1
 	stalled := l.Tick(elapsed, nil)
-	l.Reconcile(l.now(), stalled, &joins)
+	l.Reconcile(l.now(), stalled, &Budget{Joins: 1, Probes: 1})
 	if n.ticks%int(ProbeInterval/tickInterval) == 0 {
 		prober := NewNodeProber()
 		prober.Collect(l.Leader)

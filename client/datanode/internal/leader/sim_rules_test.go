@@ -1,9 +1,20 @@
 package leader
 
-import "math/bits"
+import (
+	"fmt"
+	"math/bits"
+)
 
 // number returns the index of the lowest write in w.
 func (w writes) number() int { return bits.TrailingZeros64(uint64(w)) }
+
+func (w writes) String() string {
+	var numbers []int
+	for ; w != 0; w &= w - 1 {
+		numbers = append(numbers, w.number())
+	}
+	return fmt.Sprint(numbers)
+}
 
 // history has what the clients of a simulation have seen, and checks the rules against it.
 type history struct {
@@ -55,7 +66,7 @@ func (s *simulation) clientWrite(n *node, empty bool, succeeded func()) {
 		if empty = empty || s.lastWrite == 1<<63; !empty {
 			s.lastWrite = max(1, s.lastWrite<<1)
 			n.log = append(n.log[:len(n.log):len(n.log)], entry{l.epoch, s.lastWrite})
-			s.note("node %d stores write %d at %v", n.id, s.lastWrite.number(), n.log.end())
+			s.note("node %d stores write %d at %v", n.id, s.lastWrite.number(), format(n.log.end()))
 		}
 		s.checkSchema(l, schema)
 		seen, schema = n.log, n.schema
@@ -96,12 +107,12 @@ func (s *simulation) beginRead(l *leadership) func(seen entries) {
 	before, leaders := s.acknowledged, s.leaders
 	sealed := s.metasrv.sealed == l
 	return func(seen entries) {
-		s.note("node %d serves a read up to %v", l.node.id, seen.end())
+		s.note("node %d serves a read up to %v", l.node.id, format(seen.end()))
 		if sealed {
 			s.failf("node %d serves a read that began after it had reported its seal", l.node.id)
 		}
 		if missing := before &^ seen.writes() &^ s.setBack; missing != 0 {
-			s.failf("a read on node %d lacks the acknowledged writes %b", l.node.id, missing)
+			s.failf("a read on node %d lacks the acknowledged writes %v", l.node.id, missing)
 		}
 		for _, other := range leaders {
 			if other.epoch > l.epoch && other.replica != l.replica {
@@ -119,11 +130,11 @@ func (s *simulation) beginRead(l *leadership) func(seen entries) {
 
 // checkWrite checks the acknowledgement of the last write in log.
 func (s *simulation) checkWrite(l *leadership, log entries) {
-	s.note("node %d acknowledges %v", l.node.id, log.end())
+	s.note("node %d acknowledges %v", l.node.id, format(log.end()))
 	s.acknowledge(log, l.epoch)
 	for _, other := range s.leaders {
 		if missing := log.writes() &^ other.inherited &^ other.mayLack; other.epoch > l.epoch && missing != 0 {
-			s.failf("node %d acknowledges the writes %b, without which epoch %d has begun", l.node.id, missing, other.epoch)
+			s.failf("node %d acknowledges the writes %v, without which epoch %d has begun", l.node.id, missing, other.epoch)
 		}
 	}
 	if !l.now().Lease.Valid {
@@ -157,7 +168,7 @@ func (s *simulation) checkInSyncSet() {
 	for _, r := range s.metasrv.config.GetReplicas() {
 		n := s.nodes[r.GetPeer().GetId()-1]
 		if missing := s.acknowledged &^ s.setBack &^ n.log.writes(); r.GetInSync() && missing != 0 {
-			s.failf("node %d is in sync, but lacks the acknowledged writes %b", n.id, missing)
+			s.failf("node %d is in sync, but lacks the acknowledged writes %v", n.id, missing)
 		}
 	}
 }
@@ -184,6 +195,6 @@ func (s *simulation) checkDiscard(n *node, removed writes) {
 		s.reached["an acknowledged write is saved"]++
 	}
 	if lost := removed &^ s.saved; lost != 0 {
-		s.failf("node %d removes the acknowledged writes %b without saving them", n.id, lost)
+		s.failf("node %d removes the acknowledged writes %v without saving them", n.id, lost)
 	}
 }

@@ -24,8 +24,8 @@ func runScenario(t *testing.T, script func(scenario)) {
 	s.takeImages()
 	script(scenario{s, s.nodes[0], s.nodes[1], s.nodes[2]})
 	s.heal()
-	if s.violation != "" || s.acknowledged&s.setBack == 0 || s.acknowledged&s.setBack&^s.saved != 0 {
-		t.Errorf("%s%s. The saved writes are %b", s.trace.String(), s.violation, s.saved)
+	if s.violation != "" || s.acknowledged&s.setBack == 0 || s.acknowledged&^s.saved&^s.nodes[0].log.writes() != 0 {
+		t.Errorf("%s%s. The saved writes are %v", s.trace.String(), s.violation, s.saved)
 	}
 }
 
@@ -113,5 +113,10 @@ func TestLeaderOnAnOldDiskHasAnotherEntry(t *testing.T) {
 		s.a.noMetasrv = true
 		s.write(s.a)
 		s.setBackDisk(s.a)
+		s.a.noMetasrv = false
+		s.wait(20)
+		if s.saved&s.acknowledged != 0 {
+			t.Error("the region has lost a write that its followers had")
+		}
 	})
 }

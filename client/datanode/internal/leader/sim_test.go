@@ -137,7 +137,7 @@ func (s *simulation) clientRequest(n *node) {
 	}
 }
 
-// heal ends all faults. All replicas must get in sync, and a write must succeed.
+// heal ends all faults. All replicas must get in sync and verified, and a write must succeed.
 func (s *simulation) heal() {
 	s.calm = true
 	m := s.metasrv
@@ -151,10 +151,10 @@ func (s *simulation) heal() {
 	written := false
 	for !written && s.violation == "" {
 		if s.ticks == faultyTicks+calmTicks {
-			s.failf("the region has not recovered: %v", m.config)
+			s.failf("the region has not recovered: %s", describe(m.config))
 		}
 		for _, n := range s.nodes {
-			if len(inSyncSet(m.config)) == len(s.nodes) {
+			if len(inSyncSet(m.config)) == len(s.nodes) && !slices.ContainsFunc(s.nodes, func(n *node) bool { return !n.origin.Verified }) {
 				s.clientWrite(n, false, func() { written = true })
 			}
 		}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -33,7 +34,11 @@ func TestTranscripts(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			got := runTranscript(t, string(want))
+			got, err := runTranscript(t, string(want))
+			if err != nil {
+				t.Fatalf("%s: %v. If the new behaviour is right, change the events. The output so far (-want +got):\n%s",
+					file, err, gocmp.Diff(upToEventsOf(string(want), got), got))
+			}
 			if *update {
 				if err := os.WriteFile(file, []byte(got), 0o600); err != nil {
 					t.Fatal(err)
@@ -45,12 +50,37 @@ func TestTranscripts(t *testing.T) {
 	}
 }
 
+// upToEventsOf returns the beginning of whole that has as many events as part.
+func upToEventsOf(whole, part string) string {
+	events := 0
+	for line := range strings.Lines(part) {
+		if !isOutput(line) {
+			events++
+		}
+	}
+	length := 0
+	for line := range strings.Lines(whole) {
+		if !isOutput(line) {
+			events--
+		}
+		if events < 0 {
+			break
+		}
+		length += len(line)
+	}
+	return whole[:length]
+}
+
+func isOutput(line string) bool { return strings.HasPrefix(line, " ") }
+
 // transcript is the host of one Leader, which is replica 1. Replica n is on node n.
 type transcript struct {
 	*driver
 	t     *testing.T
 	text  strings.Builder
 	tasks []func()
+	// err is why the current event is impossible.
+	err error
 
 	clock    Now
 	log      Position
@@ -61,10 +91,10 @@ type transcript struct {
 	shown uint64
 }
 
-func runTranscript(t *testing.T, text string) string {
+func runTranscript(t *testing.T, text string) (string, error) {
 	s := &transcript{t: t}
-	for line := range strings.Lines(text) {
-		if strings.HasPrefix(line, " ") {
+	for i, line := range slices.Collect(strings.Lines(text)) {
+		if isOutput(line) {
 			continue
 		}
 		s.text.WriteString(line)
@@ -77,9 +107,12 @@ func runTranscript(t *testing.T, text string) string {
 		if len(e.words) > 0 {
 			t.Fatalf("%q has the unknown words %q", line, e.words)
 		}
+		if s.err != nil {
+			return s.text.String(), fmt.Errorf("line %d: %w", i+1, s.err)
+		}
 		s.settle()
 	}
-	return s.text.String()
+	return s.text.String(), nil
 }
 
 func (s *transcript) execute(name string, e *event) {
@@ -108,18 +141,11 @@ func (s *transcript) execute(name string, e *event) {
 			LogEpoch: end.Epoch, LogSequence: end.Seq, Incarnation: e.number("process", 1), SchemaVersion: e.number("schema", s.schemaVersion),
 		}})
 	case "fail":
-		s.respond(e, Response{Err: errors.New("it has failed"), Disconnected: e.has("disconnected"), Epoch: e.number("epoch", 0)})
+		s.respond(e, Response{Err: errors.New("it has failed"), Disconnected: e.has("disconnected"), Epoch: e.number("epoch", 0), Contradicts: e.has("contradicts")})
 	case "tick":
 		s.tick(e)
 	case "result":
-		change := s.asked[e.number("of", uint64(len(s.asked)))-1]
-		result := &metasrvpb.InSyncResult{
-			ReplicaId: 1, Change: change, Refused: e.value("refused"),
-			LeaderEpoch: e.number("epoch", s.epoch), ConfVersion: e.number("version", 0), InSyncReplicaIds: e.list("in-sync"),
-		}
-		if config := s.ReceiveResult(result, s.clock); config != nil {
-			s.printf("store version %d with the in-sync set %v", config.GetConfVersion(), inSyncSet(config))
-		}
+		s.result(e)
 	default:
 		s.t.Fatalf("unknown event %q", name)
 	}
@@ -172,7 +198,8 @@ func (s *transcript) respond(e *event, r Response) {
 	for _, id := range ids {
 		f := s.sending[id]
 		if f == nil {
-			s.t.Fatalf("%sno request to replica %d is under way", s.text.String(), id)
+			s.err = fmt.Errorf("no request to replica %d is under way", id)
+			return
 		}
 		delete(s.sending, id)
 		s.receive(f, r)
@@ -182,15 +209,31 @@ func (s *transcript) respond(e *event, r Response) {
 	}
 }
 
+func (s *transcript) result(e *event) {
+	of := e.number("of", uint64(len(s.asked)))
+	result := &metasrvpb.InSyncResult{
+		ReplicaId: 1, Refused: e.value("refused"),
+		LeaderEpoch: e.number("epoch", s.epoch), ConfVersion: e.number("version", 0), InSyncReplicaIds: e.list("in-sync"),
+	}
+	if of == 0 || of > uint64(len(s.asked)) {
+		s.err = fmt.Errorf("the leader has asked for only %d changes", len(s.asked))
+		return
+	}
+	result.Change = s.asked[of-1]
+	if config := s.ReceiveResult(result, s.clock); config != nil {
+		s.printf("store version %d with the in-sync set %v", config.GetConfVersion(), inSyncSet(config))
+	}
+}
+
 func (s *transcript) tick(e *event) {
 	advice := &metasrvpb.HealthAdvice{ExcludedNodeIds: e.list("exclude")}
 	diskFails, probeNodes := e.has("disk-fails"), e.has("probe-nodes")
+	probes := int(e.number("probes", 16))
 	for left := cmp.Or(e.duration("for"), tickInterval); left > 0; left -= tickInterval {
 		s.clock.Time = s.clock.Time.Add(tickInterval)
 		s.fireTimers()
-		joins := 16
 		stalled := s.Tick(tickInterval, advice)
-		s.Reconcile(s.clock, stalled && !diskFails, &joins)
+		s.Reconcile(s.clock, stalled && !diskFails, &Budget{Joins: 16, Probes: probes})
 		s.settle()
 	}
 	if probeNodes {

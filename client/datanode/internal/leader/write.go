@@ -11,7 +11,7 @@ import (
 // which the write is refused at once.
 func (l *Leader) BeforeAppend(now Now) (*Request, error) {
 	l.refresh(now.Lease)
-	return &Request{steps: []step{awaitEarlierWrites, awaitVerification}, index: l.last}, l.checkWrite(now.Lease)
+	return &Request{steps: beforeAppend, index: l.last}, l.checkWrite(now.Lease)
 }
 
 // checkWrite returns nil if the leader may store a write.
@@ -27,7 +27,8 @@ func awaitEarlierWrites(l *Leader, r *Request, now Now) error {
 	if err := l.awaitFollowers(r, now, replicationTimeout, r.hasWrite); err != nil {
 		return err
 	}
-	r.Committed, r.Replicated = l.committed, len(l.followers) > 0
+	r.Committed = l.committed
+	r.Replicated = len(l.followers) > 0
 	return l.checkWrite(now.Lease)
 }
 
@@ -58,15 +59,15 @@ type Write struct {
 // Append has a stored write sent to the followers. It returns the request that must succeed before
 // the write is acknowledged.
 func (l *Leader) Append(w Write) *Request {
-	r := &Request{index: w.LogEnd, grace: min(slowdownFactor*w.Took, maxGracePeriod)}
+	r := &Request{steps: afterAppend, index: w.LogEnd, grace: min(slowdownFactor*w.Took, maxGracePeriod)}
 	if w.LogEnd > l.last {
-		l.last, l.gracePeriod = w.LogEnd, r.grace
+		l.last = w.LogEnd
+		l.gracePeriod = r.grace
 		l.out.Send = append(l.out.Send, l.followers...)
 	}
-	if w.Empty { // no follower takes part in this write, so it is a read
-		r.steps = BeforeRead().steps
+	if w.Empty {
+		r.steps = afterEmptyAppend
 	}
-	r.steps = append(r.steps, awaitWrite)
 	return r
 }
 

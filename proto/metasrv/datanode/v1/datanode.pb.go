@@ -42,6 +42,7 @@ type Route struct {
 	// From a region leader: the forks of the region, and the one that it may still ask for.
 	Forks []*v1.Fork `protobuf:"bytes,9,rep,name=forks,proto3" json:"forks,omitempty"`
 	// From a verified region leader: a follower with this entry has all acknowledged writes.
+	// A leader without a lease can't know that, and sends the highest uint64.
 	VerifiedSequence *uint64 `protobuf:"varint,10,opt,name=verified_sequence,json=verifiedSequence,proto3,oneof" json:"verified_sequence,omitempty"`
 	// From a region leader: writes wait for this follower, so a long request is no copy.
 	Awaited bool `protobuf:"varint,11,opt,name=awaited,proto3" json:"awaited,omitempty"`

@@ -576,6 +576,15 @@ inline Replicate(r, f) {
   }
 }
 
+/* A follower refuses a leader whose log contradicts its own, and that leader resigns. */
+inline Contradict(r, f) {
+  d_step {
+    HAS(FOLLOWERS(r), f) && ACCEPTS(f, leader[r].config.epoch) && CONTRADICTS(r, f) ->
+    step(Contradict, r);
+    stopLeading(r)
+  }
+}
+
 /* A follower takes a request, but its Ack is lost. */
 inline LoseAck(r, f) {
   d_step {
@@ -961,6 +970,7 @@ proctype pair(byte r; byte other) {
 end:
   do
   :: Replicate(r, other)
+  :: Contradict(r, other)
   :: LoseAck(r, other)
   :: RequestChange(r, (ONLY(r) | ONLY(other)))
   :: DropReplica(r, other)
