@@ -395,8 +395,8 @@ model: ## Check the model of a region's replication, and its planted faults (nee
 ##@ Check that the tests find planted faults
 
 .PHONY: fences
-fences: ## Remove each guard that keeps a region to one writer, and check that its test fails
-	$(GO) run ./internal/devtools/fences
+fences: ## Remove each guard that keeps a region to one writer, and check that its test fails (ONLY=TEXT selects by name)
+	$(GO) run ./internal/devtools/fences -only '$(ONLY)'
 
 .PHONY: fences-sample
 fences-sample: ## Run make fences for the guards that are nearest to the current change

@@ -284,8 +284,11 @@ func TestEachProblemHasARemedy(t *testing.T) {
 			t.Errorf("health.%s is missing in exampleProblems", name)
 		}
 		for _, p := range health.ToProtos(examples[name]) {
-			if p.Kind == "" || p.Severity == 0 || p.Description == "" || (len(p.Subjects) == 0) != slices.Contains(ofWholeCluster, name) {
-				t.Errorf("%s needs a kind, a severity, a description and subjects: %v", name, p)
+			if p.Kind == "" || p.Severity == 0 || p.Description == "" {
+				t.Errorf("%s needs a kind, a severity and a description: %v", name, p)
+			}
+			if (len(p.Subjects) == 0) != slices.Contains(ofWholeCluster, name) {
+				t.Errorf("%s must either name subjects with about or suchAs, or be listed in ofWholeCluster: %v", name, p)
 			}
 			if words := strings.Fields(p.Command); len(words) == 0 || len(words) > 2 && slices.Contains([]string{"list", "get", "show", "status"}, words[2]) {
 				t.Errorf("%s: no command fixes %v", name, p)

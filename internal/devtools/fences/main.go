@@ -18,6 +18,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/metasrv/metasrv/internal/devtools/mutation"
@@ -225,6 +226,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	random := flag.Bool("random", false, "instead, let random schedules find the absence of other guards")
 	changed := flag.String("changed", "", "remove only a sample of the guards that the files in this `list` can affect")
+	only := flag.String("only", "", "remove only the guards whose names contain this `text`")
 	flag.Parse()
 	var err error
 	switch {
@@ -233,7 +235,7 @@ func main() {
 	case *changed != "":
 		err = runSample(ctx, *changed, os.Stdout)
 	default:
-		err = run(ctx, safetyChecks, os.Stdout)
+		err = run(ctx, slices.DeleteFunc(safetyChecks, func(f safetyCheck) bool { return !strings.Contains(f.name, *only) }), os.Stdout)
 	}
 	stop()
 	if err != nil {

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
+
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/heartbeat"
@@ -166,7 +168,7 @@ func testFaults(t *testing.T, faults []fault, find detector) {
 			got = append(got, p.Kind())
 		}
 		if !slices.Equal(got, want) {
-			t.Errorf("got\n%v\nwant\n%v", got, want)
+			t.Errorf("the faults must be found in the order of the lists in detectors.go (-want +got):\n%s", cmp.Diff(want, got))
 		}
 		if again := find(s); !slices.Equal(health.Texts(again), health.Texts(found)) {
 			t.Errorf("a detector has changed the snapshot, which now has\n%v", again)

@@ -37,7 +37,7 @@ func New(env *ctl.Env) *cobra.Command {
 On a terminal, it says OUTAGE if requests for rows fail, and names the causes. The JSON has them as "outage" and "causes".
 Then it names each problem, with the command that helps. Notices, such as old backups, don't change the health status.
 A non-voter that is missing or not ready is a problem, too. So is an endpoint whose member waits to be added.
-The exit code is 1 if no member responds.
+The exit code is 1 if no member responds. The JSON has the kind of each problem, and docs/problems.md has its runbook.
 
 With --wait, it asks again until the cluster is healthy or the time is up. Then it shows the last status, with its exit code.
 
