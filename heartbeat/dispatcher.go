@@ -171,9 +171,7 @@ func (d *Dispatcher) resyncAllNodes() error {
 // setExpectedDigests sets each known node's expected digest, and schedules a full comparison of its
 // tables.
 func (d *Dispatcher) setExpectedDigests(expected map[metasrv.NodeID]*reconcile.ExpectedDigest) {
-	for node, ns := range d.nodes.All {
-		ns.Lock()
+	for node, ns := range d.nodes.AllLocked {
 		ns.SetExpectedDigest(expected[node])
-		ns.Unlock()
 	}
 }

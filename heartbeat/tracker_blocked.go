@@ -16,12 +16,10 @@ import (
 // failed. Some may have left their regions.
 func (t *Tracker) BlockedReplicas(now time.Time) map[metasrv.NodeID]nodehealth.BlockedReplicas {
 	found := map[metasrv.NodeID]nodehealth.BlockedReplicas{}
-	for id, ns := range t.nodes.All {
-		ns.Lock()
+	for id, ns := range t.nodes.AllLocked {
 		if len(ns.Reports.Blocked) > 0 {
 			found[id] = ns.Reports.Blocked
 		}
-		ns.Unlock()
 	}
 	maps.DeleteFunc(found, func(id metasrv.NodeID, _ nodehealth.BlockedReplicas) bool { return t.HasFailed(id, now) })
 	return found
@@ -30,12 +28,10 @@ func (t *Tracker) BlockedReplicas(now time.Time) map[metasrv.NodeID]nodehealth.B
 // StrandedReplicas returns the replicas that can't leave a damaged storage engine, on the nodes
 // that have not failed. They are sorted by region.
 func (t *Tracker) StrandedReplicas(now time.Time) (found []DamagedReplica) {
-	for id, ns := range t.nodes.All {
-		ns.Lock()
+	for id, ns := range t.nodes.AllLocked {
 		for _, r := range ns.Reports.Stranded {
 			found = append(found, DamagedReplica{Node: id, Region: metasrv.RegionID(r.GetRegionId()), Cause: fmt.Sprintf("%.300s", r.GetCause())})
 		}
-		ns.Unlock()
 	}
 	found = slices.DeleteFunc(found, func(r DamagedReplica) bool { return t.HasFailed(r.Node, now) })
 	slices.SortFunc(found, func(a, b DamagedReplica) int { return cmp.Compare(a.Region, b.Region) })

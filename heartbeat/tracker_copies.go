@@ -11,12 +11,10 @@ import (
 // Copies returns the incoming copies in the last reports of the nodes that have not failed.
 func (t *Tracker) Copies(now time.Time) map[metasrv.NodeID]*nodehealth.Copies {
 	found := map[metasrv.NodeID]*nodehealth.Copies{}
-	for id, ns := range t.nodes.All {
-		ns.Lock()
+	for id, ns := range t.nodes.AllLocked {
 		if ns.Reports.Copies != nil {
 			found[id] = ns.Reports.Copies
 		}
-		ns.Unlock()
 	}
 	maps.DeleteFunc(found, func(id metasrv.NodeID, _ *nodehealth.Copies) bool { return t.HasFailed(id, now) })
 	return found

@@ -56,8 +56,7 @@ type InventorySummary struct {
 // that flag their list as incomplete.
 func (t *Tracker) InventorySummaries() map[metasrv.NodeID]InventorySummary {
 	listed := make(map[metasrv.NodeID]InventorySummary, t.nodes.Len())
-	for id, ns := range t.nodes.All {
-		ns.Lock()
+	for id, ns := range t.nodes.AllLocked {
 		if !ns.Comparison.ListedAt.IsZero() && ns.Reports.Load.Stat.GetUnlistedReplicas() == 0 {
 			listed[id] = InventorySummary{
 				Empty:       len(ns.Reports.Replicas) == 0,
@@ -65,7 +64,6 @@ func (t *Tracker) InventorySummaries() map[metasrv.NodeID]InventorySummary {
 				NewerSchema: len(ns.Comparison.TablesWithNewerSchemas()) > 0,
 			}
 		}
-		ns.Unlock()
 	}
 	return listed
 }
@@ -91,9 +89,7 @@ func (t *Tracker) RequestTableDescription(node metasrv.NodeID, table metasrv.Tab
 // KeepDescriptions keeps the table descriptions for which needed returns true, and discards the
 // rest.
 func (t *Tracker) KeepDescriptions(needed func(metasrv.TableID) bool) {
-	for _, ns := range t.nodes.All {
-		ns.Lock()
+	for _, ns := range t.nodes.AllLocked {
 		ns.Reports.KeepDescriptions(needed)
-		ns.Unlock()
 	}
 }

@@ -53,10 +53,8 @@ func (t *Tracker) ResumeRegionLease(node metasrv.NodeID, region metasrv.RegionID
 // Tracker.WithholdLease.
 func (t *Tracker) WithheldRegionCount() int {
 	n := 0
-	for _, ns := range t.nodes.All {
-		ns.Lock()
+	for _, ns := range t.nodes.AllLocked {
 		n += ns.Leases.WithheldCount()
-		ns.Unlock()
 	}
 	return n
 }
@@ -85,12 +83,10 @@ func (t *Tracker) AllLeasesFitCurrentDuration() bool {
 // now on. LeaseWithMargin of the result is the time until the last of them expires.
 func (t *Tracker) LongestRemainingLease() time.Duration {
 	last := t.cfg.InheritedLeaseExpiry() // an unheard or removed node may have such a lease
-	for _, ns := range t.nodes.All {
-		ns.Lock()
+	for _, ns := range t.nodes.AllLocked {
 		if end := ns.Leases.Expiry(); end.After(last) {
 			last = end
 		}
-		ns.Unlock()
 	}
 	return timing.LeaseWithoutMargin(max(0, time.Until(last)))
 }

@@ -21,10 +21,8 @@ func (t *Tracker) MissingOrUnopenedReplicas() []NodeAbsence { return t.listAbsen
 
 func (t *Tracker) listAbsent(unopened bool) []NodeAbsence {
 	var found []NodeAbsence
-	for id, ns := range t.nodes.All {
-		ns.Lock()
+	for id, ns := range t.nodes.AllLocked {
 		found = append(found, ns.Comparison.MissingReplicas(id, t.observe(ns), unopened)...)
-		ns.Unlock()
 	}
 	return found
 }
@@ -34,12 +32,10 @@ func (t *Tracker) listAbsent(unopened bool) []NodeAbsence {
 func (t *Tracker) PendingPromotions() []PendingPromotion {
 	var found []PendingPromotion
 	now, since := time.Now(), t.pauses.LastResume()
-	for id, ns := range t.nodes.All {
-		ns.Lock()
+	for id, ns := range t.nodes.AllLocked {
 		if now.Before(t.nodes.FailureDeadline(ns, since)) {
 			found = append(found, ns.Comparison.PendingPromotions(id, t.observe(ns))...)
 		}
-		ns.Unlock()
 	}
 	return found
 }
@@ -48,10 +44,8 @@ func (t *Tracker) PendingPromotions() []PendingPromotion {
 // replica is still reported by its node.
 func (t *Tracker) PendingHandovers() []metasrv.RegionID {
 	var found []metasrv.RegionID
-	for _, ns := range t.nodes.All {
-		ns.Lock()
+	for _, ns := range t.nodes.AllLocked {
 		found = append(found, ns.Comparison.PendingHandovers()...)
-		ns.Unlock()
 	}
 	return found
 }

@@ -58,10 +58,8 @@ func (t *Tracker) replicaCount(id metasrv.NodeID) int {
 // Anomalies returns the counts of irregular heartbeats, summed over all nodes.
 func (t *Tracker) Anomalies() Anomalies {
 	var sum Anomalies
-	for _, ns := range t.nodes.All {
-		ns.Lock()
+	for _, ns := range t.nodes.AllLocked {
 		reports.AddAnomalies(&sum, ns.Reports.Anomalies)
-		ns.Unlock()
 	}
 	return sum
 }
@@ -82,25 +80,21 @@ func (t *Tracker) Fill(node metasrv.NodeID, replica metasrv.ReplicaID) *metasrvp
 // their regions.
 func (t *Tracker) DamagedReplicas() map[metasrv.ReplicaID]DamagedReplica {
 	found := map[metasrv.ReplicaID]DamagedReplica{}
-	for node, ns := range t.nodes.All {
-		ns.Lock()
+	for node, ns := range t.nodes.AllLocked {
 		for id, d := range ns.Reports.Damaged {
 			d.Node = node
 			found[id] = d
 		}
-		ns.Unlock()
 	}
 	return found
 }
 
 // FullNodes returns the nodes whose latest report has NodeStat.disk_full, in ascending order.
 func (t *Tracker) FullNodes() (full []metasrv.NodeID) {
-	for id, ns := range t.nodes.All {
-		ns.Lock()
+	for id, ns := range t.nodes.AllLocked {
 		if ns.Reports.Load.Stat.GetDiskFull() {
 			full = append(full, id)
 		}
-		ns.Unlock()
 	}
 	slices.Sort(full)
 	return full
@@ -123,12 +117,10 @@ func (t *Tracker) HasRollbackFolders(node metasrv.NodeID) bool {
 // it may cover an earlier period.
 func (t *Tracker) TakeNodeUnits() []NodeUnits {
 	all := make([]NodeUnits, 0, t.nodes.Len())
-	for id, ns := range t.nodes.All {
-		ns.Lock()
+	for id, ns := range t.nodes.AllLocked {
 		if units, reported := ns.Reports.TakeNodeUnits(id); reported && !ns.Frontend {
 			all = append(all, units)
 		}
-		ns.Unlock()
 	}
 	return all
 }

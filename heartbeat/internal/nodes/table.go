@@ -124,6 +124,18 @@ func (t *Table) All(yield func(metasrv.NodeID, *State) bool) {
 	}
 }
 
+// AllLocked is like All, but also holds the mutex of each node while the loop visits it.
+func (t *Table) AllLocked(yield func(metasrv.NodeID, *State) bool) {
+	for id, ns := range t.All {
+		ns.Lock()
+		more := yield(id, ns)
+		ns.Unlock()
+		if !more {
+			return
+		}
+	}
+}
+
 // List returns the nodes as a slice, so that a slow loop needn't hold the table's lock.
 func (t *Table) List() []*State {
 	t.mu.RLock()
@@ -169,12 +181,10 @@ func (ns *State) markDropped() bool {
 // last checked.
 func (t *Table) ByWatermarkAge() []metasrv.NodeID {
 	checkedAt := map[metasrv.NodeID]time.Time{}
-	for id, ns := range t.All {
-		ns.Lock()
+	for id, ns := range t.AllLocked {
 		if at, loaded := ns.Comparison.WatermarksCheckedAt(); loaded && !ns.Frontend {
 			checkedAt[id] = at
 		}
-		ns.Unlock()
 	}
 	return slices.SortedFunc(maps.Keys(checkedAt), func(a, b metasrv.NodeID) int { return checkedAt[a].Compare(checkedAt[b]) })
 }
