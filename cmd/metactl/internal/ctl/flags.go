@@ -122,3 +122,15 @@ func (e *Env) ConnectionVars() map[string]string {
 // loadCommandName is the name of the "node load", "region load" and "table load" subcommands, the
 // only commands with CSV output.
 const loadCommandName = "load"
+
+// RunWithID returns the RunE of a command whose only argument is an id. It calls run if parseID
+// accepts the argument.
+func RunWithID(parseID func(string) (uint64, error), run func(ctx context.Context, id uint64) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		id, err := parseID(args[0])
+		if err != nil {
+			return err
+		}
+		return run(cmd.Context(), id)
+	}
+}

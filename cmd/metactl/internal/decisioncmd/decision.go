@@ -332,14 +332,10 @@ func NewRegionExplain(env *ctl.Env) *cobra.Command {
 			"A decision in detail: metactl decision get ID",
 		Example:           "  metactl region explain 1024/0",
 		ValidArgsFunction: complete.Regions(env),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := parse.RegionID(args[0])
-			if err != nil {
-				return err
-			}
+		RunE: ctl.RunWithID(parse.RegionID, func(ctx context.Context, id uint64) error {
 			req := &metasrvpb.ExplainRegionRequest{Header: env.ReadHeader(), RegionId: id}
-			return ctl.PrintRPC(cmd.Context(), env, metasrvpb.NewSchedulerClient, metasrvpb.SchedulerClient.ExplainRegion, req, printRegionExplanation)
-		},
+			return ctl.PrintRPC(ctx, env, metasrvpb.NewSchedulerClient, metasrvpb.SchedulerClient.ExplainRegion, req, printRegionExplanation)
+		}),
 	}
 }
 

@@ -69,15 +69,11 @@ func NewNode(env *ctl.Env) *cobra.Command {
 		Long:              "Shows the load of a datanode in the last hour and the last week, and a forecast.\n\n" + loadHelp,
 		Example:           "  metactl node load 3",
 		ValidArgsFunction: complete.Nodes(env),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := parse.NodeID(args[0])
-			if err != nil {
-				return err
-			}
-			return env.WithClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+		RunE: ctl.RunWithID(parse.NodeID, func(ctx context.Context, id uint64) error {
+			return env.WithClientTimeout(ctx, func(ctx context.Context, c *client.Client) error {
 				return showLoad(ctx, env, c, &metasrvpb.GetLoadRequest{Subject: &metasrvpb.GetLoadRequest_NodeId{NodeId: id}}, history)
 			})
-		},
+		}),
 	})
 }
 
@@ -90,15 +86,11 @@ func NewRegion(env *ctl.Env) *cobra.Command {
 		Long:              "Shows the load of a region in the last four days, and a forecast.\n\n" + loadHelp,
 		Example:           "  metactl region load 1024/0",
 		ValidArgsFunction: complete.Regions(env),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := parse.RegionID(args[0])
-			if err != nil {
-				return err
-			}
-			return env.WithClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+		RunE: ctl.RunWithID(parse.RegionID, func(ctx context.Context, id uint64) error {
+			return env.WithClientTimeout(ctx, func(ctx context.Context, c *client.Client) error {
 				return showLoad(ctx, env, c, &metasrvpb.GetLoadRequest{Subject: &metasrvpb.GetLoadRequest_RegionId{RegionId: id}}, history)
 			})
-		},
+		}),
 	})
 }
 

@@ -78,18 +78,14 @@ func nodeUndrainCommand(env *ctl.Env) *cobra.Command {
 		Long:              "Lets a node have replicas again, and ends its drain. Moved replicas stay at their new place.",
 		Example:           "  metactl node undrain 3",
 		ValidArgsFunction: complete.Nodes(env),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := parse.NodeID(args[0])
-			if err != nil {
-				return err
-			}
+		RunE: ctl.RunWithID(parse.NodeID, func(ctx context.Context, id uint64) error {
 			env.Completion = await.Undrain(id)
 			req := &metasrvpb.UndrainNodeRequest{NodeId: id}
-			return ctl.PrintRPC(cmd.Context(), env, metasrvpb.NewClusterClient, metasrvpb.ClusterClient.UndrainNode, req,
+			return ctl.PrintRPC(ctx, env, metasrvpb.NewClusterClient, metasrvpb.ClusterClient.UndrainNode, req,
 				func(w *output.Printer, _ *metasrvpb.UndrainNodeResponse) {
 					w.Printf("node %d gets replicas again\n", id)
 				})
-		},
+		}),
 	})
 }
 

@@ -46,14 +46,10 @@ func New(env *ctl.Env) *cobra.Command {
 		Long:              "Shows one node, with its load and its capacity.\n\n" + describe.UnitsHelp,
 		Example:           "  metactl node get 3",
 		ValidArgsFunction: complete.Nodes(env),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := parse.NodeID(args[0])
-			if err != nil {
-				return err
-			}
+		RunE: ctl.RunWithID(parse.NodeID, func(ctx context.Context, id uint64) error {
 			req := &metasrvpb.GetNodeRequest{Header: env.ReadHeader(), NodeId: id}
-			return ctl.PrintRPC(cmd.Context(), env, metasrvpb.NewClusterClient, metasrvpb.ClusterClient.GetNode, req, printNode)
-		},
+			return ctl.PrintRPC(ctx, env, metasrvpb.NewClusterClient, metasrvpb.ClusterClient.GetNode, req, printNode)
+		}),
 	}
 	cmd := usage.Group("node", "Datanodes and frontends", list, get, loadcmd.NewNode(env), stopcmd.NewNode(env),
 		nodeDrainCommand(env), nodeUndrainCommand(env), nodeRemoveCommand(env))

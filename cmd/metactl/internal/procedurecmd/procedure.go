@@ -153,23 +153,21 @@ func procedureETA(p *metasrvpb.Procedure) string {
 	return "in " + output.Duration(output.Millis(p.ExpectedEndMs))
 }
 
+func parseID(s string) (uint64, error) { return parse.PositiveID("procedure", s) }
+
 func procedureGetCommand(env *ctl.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "get ID", Args: usage.Args(cobra.ExactArgs(1), "the id of a procedure"),
 		Short:   "Show the progress and the problems of a procedure",
 		Example: "  metactl procedure get 5 --wait",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := parse.PositiveID("procedure", args[0])
-			if err != nil {
-				return err
-			}
+		RunE: ctl.RunWithID(parseID, func(ctx context.Context, id uint64) error {
 			if env.Wait.On {
-				return awaitProcedure(cmd.Context(), env, id, false)
+				return awaitProcedure(ctx, env, id, false)
 			}
 			req := &metasrvpb.GetProcedureRequest{Header: env.ReadHeader(), ProcedureId: id}
-			return ctl.PrintRPC(cmd.Context(), env, metasrvpb.NewClusterClient, metasrvpb.ClusterClient.GetProcedure, req,
+			return ctl.PrintRPC(ctx, env, metasrvpb.NewClusterClient, metasrvpb.ClusterClient.GetProcedure, req,
 				func(w *output.Printer, resp *metasrvpb.GetProcedureResponse) { printProcedure(w, resp.Procedure) })
-		},
+		}),
 	}
 	return change.WithWait(env, untilProcedureEnds, cmd)
 }
@@ -229,13 +227,9 @@ parts of the procedure are cancelled too. Parts that have ended are not undone.
 
 As soon as a region has its new leader, or has been replaced, the procedure can't be undone. It then ends within seconds.`,
 		Example: "  metactl procedure cancel 5",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := parse.PositiveID("procedure", args[0])
-			if err != nil {
-				return err
-			}
+		RunE: ctl.RunWithID(parseID, func(ctx context.Context, id uint64) error {
 			req.ProcedureId, env.Completion = id, await.Rollback(id)
-			return ctl.PrintRPC(cmd.Context(), env, metasrvpb.NewClusterClient, metasrvpb.ClusterClient.CancelProcedure, req,
+			return ctl.PrintRPC(ctx, env, metasrvpb.NewClusterClient, metasrvpb.ClusterClient.CancelProcedure, req,
 				func(w *output.Printer, _ *metasrvpb.CancelProcedureResponse) {
 					if env.Wait.On {
 						w.Printf("procedure %d is cancelled\n", id)
@@ -243,7 +237,7 @@ As soon as a region has its new leader, or has been replaced, the procedure can'
 					}
 					w.Printf("procedure %d undoes its changes; wait for it: metactl procedure get %d --wait\n", id, id)
 				})
-		},
+		}),
 	}
 	cmd.Flags().StringVar(&req.Reason, "reason", "", "`TEXT` reason, which is shown with the procedure")
 	return change.WithWait(env, "the changes are undone", cmd)

@@ -1,6 +1,7 @@
 package regioncmd
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -23,14 +24,10 @@ func regionGetCommand(env *ctl.Env) *cobra.Command {
 		Long:              "Shows one region with its replicas.\n\n" + describe.RegionHelp,
 		Example:           "  metactl region get 1024/0",
 		ValidArgsFunction: complete.Regions(env),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := parse.RegionID(args[0])
-			if err != nil {
-				return err
-			}
+		RunE: ctl.RunWithID(parse.RegionID, func(ctx context.Context, id uint64) error {
 			req := &metasrvpb.GetRegionRequest{Header: env.ReadHeader(), RegionId: id}
-			return ctl.PrintRPC(cmd.Context(), env, metasrvpb.NewClusterClient, metasrvpb.ClusterClient.GetRegion, req, printRegion)
-		},
+			return ctl.PrintRPC(ctx, env, metasrvpb.NewClusterClient, metasrvpb.ClusterClient.GetRegion, req, printRegion)
+		}),
 	}
 }
 
