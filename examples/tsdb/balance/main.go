@@ -65,16 +65,5 @@ func run(args []string, stdout, stderr io.Writer) int {
 			err = errors.Join(err, (&demo{options: d, scene: s}).run(ctx))
 		}
 	}
-	switch {
-	case err == nil:
-		return 0
-	case ctx.Err() != nil:
-		d.out.Print("interrupted")
-		return exitInterrupted
-	}
-	d.out.PrintFailure(err)
-	return 1
+	return d.out.Finish(err, ctx.Err() != nil)
 }
-
-// exitInterrupted is the usual exit code of a program that was ended by Ctrl-C.
-const exitInterrupted = 130

@@ -217,7 +217,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	switch {
 	case ctx.Err() != nil:
 		out.Print("interrupted")
-		return exitInterrupted
+		return local.ExitInterrupted
 	case c.isExpectedFailure(err):
 		out.Print("caught: datanodes without the fence %q", c.disabledCheck)
 		return 0
@@ -233,6 +233,3 @@ func run(args []string, stdout, stderr io.Writer) int {
 	}
 	return 0
 }
-
-// exitInterrupted is the usual exit code of a program that was ended by Ctrl-C.
-const exitInterrupted = 130

@@ -64,16 +64,5 @@ func run(args []string, stdout, stderr io.Writer) int {
 		scenario = d.checkAutoscaling
 	}
 	err = d.run(ctx, scenario)
-	switch {
-	case err == nil:
-		return 0
-	case errors.Is(err, errInterrupted):
-		d.out.Print("interrupted")
-		return exitInterrupted
-	}
-	d.out.PrintFailure(err)
-	return 1
+	return d.out.Finish(err, errors.Is(err, errInterrupted))
 }
-
-// exitInterrupted is the usual exit code of a program that was ended by Ctrl-C.
-const exitInterrupted = 130

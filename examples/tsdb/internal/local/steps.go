@@ -60,3 +60,20 @@ func (s *StepPrinter) PrintRaw(text string) {
 
 // PrintFailure prints the error that ended the run.
 func (s *StepPrinter) PrintFailure(err error) { s.Print("FAILED: %v", err) }
+
+// ExitInterrupted is the usual exit code of a program that was ended by Ctrl-C.
+const ExitInterrupted = 130
+
+// Finish returns the exit code of a run that has ended with err. It prints an error as a failure,
+// unless the run was interrupted.
+func (s *StepPrinter) Finish(err error, interrupted bool) int {
+	switch {
+	case err == nil:
+		return 0
+	case interrupted:
+		s.Print("interrupted")
+		return ExitInterrupted
+	}
+	s.PrintFailure(err)
+	return 1
+}
