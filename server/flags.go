@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/sleep"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/scheduler/control"
 )
@@ -12,9 +13,7 @@ import (
 // reportOverriddenFlags waits until the cluster-wide settings are available, and logs once if this
 // member's flags differ from them.
 func (s *Server) reportOverriddenFlags(ctx context.Context) error {
-	ticker := time.NewTicker(healthRefreshInterval)
-	defer ticker.Stop()
-	for {
+	for range sleep.NowAndEvery(ctx, healthRefreshInterval) {
 		if s.canServeClients() {
 			own := s.cfg.schedulerFlags()
 			var set control.Settings
@@ -28,12 +27,8 @@ func (s *Server) reportOverriddenFlags(ctx context.Context) error {
 				return nil
 			}
 		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-		}
 	}
+	return nil
 }
 
 func logFlagMismatch(log *slog.Logger, f control.Flags, set control.Settings) {

@@ -2,10 +2,10 @@ package server
 
 import (
 	"context"
-	"time"
 
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/metasrv/metasrv/internal/sleep"
 	"github.com/metasrv/metasrv/server/internal/monitor"
 )
 
@@ -25,19 +25,13 @@ func (s *Server) canServeClients() bool {
 // refreshHealthLoop periodically refreshes the gRPC health status, the announced member list and
 // the authorizer, until ctx is done.
 func (s *Server) refreshHealthLoop(ctx context.Context) error {
-	ticker := time.NewTicker(healthRefreshInterval)
-	defer ticker.Stop()
-	for {
+	for range sleep.NowAndEvery(ctx, healthRefreshInterval) {
 		s.authorizer.RefreshAuthRequirement()
 		s.member.AnnounceMembers()
 		s.services.health.SetServingStatus("", servingStatus(monitor.AllPassed(s.monitor.Readiness())))
 		s.services.health.SetServingStatus(leaderHealthService, servingStatus(s.member.RequireLeader() == nil))
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-		}
 	}
+	return nil
 }
 
 func servingStatus(ok bool) healthpb.HealthCheckResponse_ServingStatus {

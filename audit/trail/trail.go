@@ -14,6 +14,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/audit"
+	"github.com/metasrv/metasrv/internal/sleep"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -85,15 +86,8 @@ func (t *Trail) startOutbox(ctx context.Context, to string, deliver deliverFunc)
 
 // runFlushLoop periodically flushes the aggregates of repeated calls, until ctx is done.
 func (t *Trail) runFlushLoop(ctx context.Context) {
-	ticker := time.NewTicker(aggregationWindow)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C:
-			t.flushRepeats()
-		case <-ctx.Done():
-			return
-		}
+	for range sleep.Every(ctx, aggregationWindow) {
+		t.flushRepeats()
 	}
 }
 

@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
 
+	"github.com/metasrv/metasrv/internal/sleep"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/server"
 )
@@ -34,15 +34,8 @@ func notifySystemd(ctx context.Context, s *server.Server, log *slog.Logger) {
 		<-ctx.Done()
 		return
 	}
-	ticker := time.NewTicker(limit / 3)
-	defer ticker.Stop()
-	for {
+	for range sleep.NowAndEvery(ctx, limit/3) {
 		_ = s.Node().Status() // blocks if the member hangs, so the watchdog fires
 		_, _ = daemon.SdNotify(false, daemon.SdNotifyWatchdog)
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return
-		}
 	}
 }

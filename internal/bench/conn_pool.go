@@ -14,6 +14,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/internal/loadgen"
+	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -278,23 +279,16 @@ func (k *connSet) close() {
 
 // cancelStalledCalls cancels all calls in progress if no response has arrived for l.timeout.
 func (l *connPool) cancelStalledCalls() {
-	ticker := time.NewTicker(l.timeout / 4)
-	defer ticker.Stop()
 	last, since := uint64(0), time.Now()
-	for {
-		select {
-		case <-l.ctx.Done():
-			return
-		case now := <-ticker.C:
-			completed := l.completed.Load()
-			if completed != last || l.started.Load() == completed {
-				last, since = completed, now
-				continue
-			}
-			if now.Sub(since) >= l.timeout {
-				since = now
-				l.current.Load().cancel()
-			}
+	for now := range sleep.Every(l.ctx, l.timeout/4) {
+		completed := l.completed.Load()
+		if completed != last || l.started.Load() == completed {
+			last, since = completed, now
+			continue
+		}
+		if now.Sub(since) >= l.timeout {
+			since = now
+			l.current.Load().cancel()
 		}
 	}
 }

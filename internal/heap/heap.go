@@ -12,6 +12,8 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 	"time"
+
+	"github.com/metasrv/metasrv/internal/sleep"
 )
 
 // tuneInterval is the interval between heap tuning passes.
@@ -44,14 +46,7 @@ func (h *Tuner) Tune(ctx context.Context) {
 	if paced {
 		defer debug.SetGCPercent(debug.SetGCPercent(h.gcPercent))
 	}
-	ticker := time.NewTicker(tuneInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for range sleep.Every(ctx, tuneInterval) {
 		live, held, counted := readHeapSizes()
 		if paced {
 			h.setGCPercent(live)

@@ -183,24 +183,17 @@ func (r *runState) reportProgress(ctx context.Context) {
 	if r.Progress == nil {
 		return
 	}
-	ticker := time.NewTicker(progressPeriod)
-	defer ticker.Stop()
 	last, at := uint64(0), r.began
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case now := <-ticker.C:
-			p := Progress{Elapsed: now.Sub(r.began), WarmingUp: now.Before(r.measureFrom)}
-			for i := range r.clients {
-				p.Operations += r.clients[i].done.Load()
-				p.Errors += r.clients[i].failed.Load()
-			}
-			p.RecentPerSecond = float64(p.Operations-last) / now.Sub(at).Seconds()
-			p.SinceLastSuccess = now.Sub(r.began) - time.Duration(r.lastSuccess.Load())
-			last, at = p.Operations, now
-			r.Progress(p)
+	for now := range sleep.Every(ctx, progressPeriod) {
+		p := Progress{Elapsed: now.Sub(r.began), WarmingUp: now.Before(r.measureFrom)}
+		for i := range r.clients {
+			p.Operations += r.clients[i].done.Load()
+			p.Errors += r.clients[i].failed.Load()
 		}
+		p.RecentPerSecond = float64(p.Operations-last) / now.Sub(at).Seconds()
+		p.SinceLastSuccess = now.Sub(r.began) - time.Duration(r.lastSuccess.Load())
+		last, at = p.Operations, now
+		r.Progress(p)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/config"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/sleep"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
@@ -186,14 +187,7 @@ func (t *Term) applySettings(now Settings) {
 
 // pollSettings polls the cluster settings and applies changes until ctx is cancelled.
 func (t *Term) pollSettings(ctx context.Context) {
-	ticker := time.NewTicker(settingsPollInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for range sleep.Every(ctx, settingsPollInterval) {
 		var now Settings
 		var version uint32
 		var err error

@@ -191,15 +191,8 @@ func (t *Term) RecordNodeFailure(node metasrv.NodeID, why string, now time.Time)
 // detectProcessStalls ticks the heartbeat tracker periodically, so that the tracker can detect when
 // this process was stalled.
 func (t *Term) detectProcessStalls(ctx context.Context) {
-	ticker := time.NewTicker(heartbeat.TickInterval)
-	defer ticker.Stop()
-	for {
+	for range sleep.NowAndEvery(ctx, heartbeat.TickInterval) {
 		t.Tracker.TickWithReadDelay(t.ReadDelay())
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
 	}
 }
 

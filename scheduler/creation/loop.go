@@ -7,6 +7,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/internal/sleep"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -34,15 +35,8 @@ func New(t *control.Term, p *Placer) *Loop {
 
 // Run aborts abandoned table creations until ctx is cancelled.
 func (l *Loop) Run(ctx context.Context) {
-	ticker := time.NewTicker(abortScanInterval)
-	defer ticker.Stop()
 	var counted time.Time
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for range sleep.Every(ctx, abortScanInterval) {
 		if now := time.Now(); now.Sub(counted) >= observed.ArrivalPeriod {
 			counted = now
 			l.refreshReplicaCounts(ctx)

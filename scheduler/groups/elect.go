@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/sleep"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/scheduler/control"
 )
@@ -15,15 +16,8 @@ const groupPollInterval = 50 * time.Millisecond
 
 // Elect elects a writer for each datanode group that needs one, until ctx is cancelled.
 func Elect(ctx context.Context, t *control.Term) {
-	ticker := time.NewTicker(groupPollInterval)
-	defer ticker.Stop()
 	elections := heartbeat.NewElections(t.Tracker, t.Node, t.Log)
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for range sleep.Every(ctx, groupPollInterval) {
 		anyGroup := false
 		t.Node.Glance(func(v state.View) { anyGroup = heartbeat.AnyGroup(v) })
 		if !anyGroup {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/sleep"
 	"github.com/metasrv/metasrv/lock"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -27,14 +28,7 @@ func New(t *control.Term) *Loop { return &Loop{Term: t} }
 // Run removes the lock holders that were not renewed in time, until ctx is cancelled.
 func (l *Loop) Run(ctx context.Context) {
 	since := l.Now()
-	ticker := time.NewTicker(Period)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for range sleep.Every(ctx, Period) {
 		open := false
 		l.Node.Glance(func(v state.View) { open = lock.AnyHolder(v) })
 		if !open {

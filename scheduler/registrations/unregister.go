@@ -6,6 +6,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/sleep"
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -31,14 +32,7 @@ const (
 // UnregisterStaleNodes periodically unregisters nodes that host no replicas and have sent no
 // heartbeats for a long time. It runs until ctx is cancelled.
 func UnregisterStaleNodes(ctx context.Context, t *control.Term) {
-	ticker := time.NewTicker(staleNodeScanInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for range sleep.Every(ctx, staleNodeScanInterval) {
 		forgotten, err := unregisterSilentNodes(ctx, t, time.Now())
 		switch {
 		case err != nil && ctx.Err() == nil:

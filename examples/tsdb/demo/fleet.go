@@ -79,7 +79,7 @@ type fleetTracker struct {
 
 // watchScaling prints scaling decisions and changes to the set of datanodes until ctx is done.
 func (d *demo) watchScaling(ctx context.Context, f *fleetTracker) {
-	for sleep(ctx, time.Second) == nil {
+	for pause(ctx, time.Second) == nil {
 		decisions, err := d.client.Scheduler().ListDecisions(ctx, &metasrvpb.ListDecisionsRequest{Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_CAPACITY})
 		if err == nil {
 			for _, text := range f.describeDecisions(decisions.GetDecisions()) {
@@ -228,7 +228,7 @@ func (d *demo) awaitDatanodeCount(ctx context.Context, f *fleetTracker, size int
 		if time.Since(since) > resizeTimeout {
 			return fmt.Errorf("the cluster has %d datanodes for %s, want %d; see the logs in %s", last, resizeTimeout, size, d.cluster.Dir)
 		}
-		if err := errors.Join(sleep(ctx, time.Second), d.cluster.CheckRunning()); err != nil {
+		if err := errors.Join(pause(ctx, time.Second), d.cluster.CheckRunning()); err != nil {
 			return err
 		}
 	}

@@ -18,7 +18,7 @@ func (d *demo) killAllMembers(ctx context.Context, w *metricsWriter) error {
 	}
 	began, before := time.Now(), w.acknowledged.Load()
 	d.out.Print("all three members killed (kill -9), still writing")
-	if err := sleep(ctx, outageLength); err != nil {
+	if err := pause(ctx, outageLength); err != nil {
 		return err
 	}
 	expired := w.acknowledged.Load()

@@ -249,7 +249,7 @@ func (d *demo) checkFailover(ctx context.Context) error {
 		written <- outcome{l, err}
 	}()
 	d.out.Print("writing the metrics of this machine as line protocol")
-	if err := sleep(ctx, 2*time.Second); err != nil {
+	if err := pause(ctx, 2*time.Second); err != nil {
 		return err
 	}
 	killed, err := d.killLeader(ctx)
@@ -271,7 +271,7 @@ func (d *demo) checkFailover(ctx context.Context) error {
 	if err := d.killDatanode(ctx, w); err != nil {
 		return err
 	}
-	if err := sleep(ctx, time.Second); err != nil {
+	if err := pause(ctx, time.Second); err != nil {
 		return err
 	}
 	stopWriting()
@@ -331,7 +331,7 @@ func (d *demo) restartMember(ctx context.Context, m *local.Member) error {
 	return err
 }
 
-func sleep(ctx context.Context, d time.Duration) error {
+func pause(ctx context.Context, d time.Duration) error {
 	loadgen.Sleep(ctx, d)
 	return ctx.Err()
 }

@@ -82,7 +82,7 @@ func (d *demo) runUntilInterrupted(ctx context.Context) error {
 
 // moveSampleRegion starts a procedure, so that the console's timeline has an entry from the start.
 func (d *demo) moveSampleRegion(ctx context.Context) error {
-	if err := sleep(ctx, loadWindow); err != nil {
+	if err := pause(ctx, loadWindow); err != nil {
 		return err
 	}
 	_, err := d.client.Cluster().StartProcedure(ctx, &metasrvpb.StartProcedureRequest{

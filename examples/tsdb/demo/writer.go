@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
+	"github.com/metasrv/metasrv/internal/sleep"
 )
 
 // rowKey is the key of a row in the "metrics" table.
@@ -44,14 +45,7 @@ func (d *demo) newWriter(every time.Duration) (*metricsWriter, error) {
 // idempotent, because they reuse the primary keys.
 func (w *metricsWriter) run(ctx context.Context) (*writeHistory, error) {
 	l := &writeHistory{acknowledged: map[rowKey]float64{}}
-	ticker := time.NewTicker(w.interval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return l, nil
-		}
+	for range sleep.Every(ctx, w.interval) {
 		points, err := collectMetrics(ctx, w.dir)
 		if err != nil {
 			if ctx.Err() != nil {
@@ -63,6 +57,7 @@ func (w *metricsWriter) run(ctx context.Context) (*writeHistory, error) {
 			return l, err
 		}
 	}
+	return l, nil
 }
 
 // batchTimeout limits how long one batch is retried.
