@@ -106,6 +106,10 @@ func errorsInFile(t *testing.T, path string) (found []declaredError) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	pkg := file.Name.Name
+	if public, _, isInternal := strings.Cut(filepath.ToSlash(path), "/internal/"); isInternal {
+		pkg = filepath.Base(public) // it declares the error again, under the same name
+	}
 	for _, decl := range file.Decls {
 		group, ok := decl.(*ast.GenDecl)
 		if !ok || group.Tok != token.VAR {
@@ -119,7 +123,7 @@ func errorsInFile(t *testing.T, path string) (found []declaredError) {
 			value := spec.(*ast.ValueSpec)
 			name := value.Names[0].Name
 			meaning := meaningOf(t, name, cmp.Or(value.Doc, group.Doc).Text())
-			found = append(found, declaredError{pkg: file.Name.Name, name: name, reason: match[1], meaning: meaning})
+			found = append(found, declaredError{pkg: pkg, name: name, reason: match[1], meaning: meaning})
 		}
 	}
 	return found
