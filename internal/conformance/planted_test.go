@@ -27,13 +27,14 @@ type fault struct {
 const (
 	kvStore      = "../../examples/kv/store.go"
 	regionKeeper = "../region_keeper.go"
+	leaderRules  = "internal/leader/"
 	objectLog    = "../../internal/objectlog/"
 )
 
 var basicFaults = map[string]fault{
-	"ignores the lease":      {Lease, "outage", "leadership.go", "if lease.Valid {\n\t\treturn nil", "if lease.Granted {\n\t\treturn nil"},
-	"ignores the epoch":      {Epoch, "fencing", "write.go", "case epoch < state.Epoch || ", "case "},
-	"acknowledges too early": {InSync, "follower", "write.go", "replicationTimeout+grace, hasLast,", "0, func(*Follower) bool { return true },"},
+	"ignores the lease":      {Lease, "outage", leaderRules + "lease.go", "if lease.Valid {\n\t\treturn nil", "if lease.Granted {\n\t\treturn nil"},
+	"ignores the epoch":      {Epoch, "fencing", leaderRules + "replica.go", "return route.GetLeaderEpoch() > epoch", "return true"},
+	"acknowledges too early": {InSync, "follower", leaderRules + "write.go", "replicationTimeout+r.grace, r.hasWrite)", "0, func(*Follower) bool { return true })"},
 	"restores nothing":       {Durability, "restart", kvStore, "gob.NewDecoder(r).Decode(&s)", "nil"},
 	"drops in quarantine": {
 		KeepData, "restore", "report.go",
@@ -43,10 +44,10 @@ var basicFaults = map[string]fault{
 
 var strictFaults = map[string]fault{
 	"repeats retries":            {API, "retry", "replicated/progress.go", "p.isRetry(e, entries[:i])", "i < 0"},
-	"dirty reads":                {InSync, "dirty-read", "read.go", "return f.match.Seq >= last }", "return last >= 0 }"},
-	"skips joining followers":    {CatchUp, "join", "follower.go", "f.config.GetInSync() || f.joining }", "f.config.GetInSync() }"},
-	"leads on an old disk":       {CatchUp, "old-disk", "follower.go", "err = f.checkNotRolledBack(ack.GetLogSequence())", ""},
-	"trusts restarted followers": {Lease, "lease-free", "leadership.go", "f.incarnation != f.trustedIncarnation || ", ""},
+	"dirty reads":                {InSync, "dirty-read", leaderRules + "read.go", "return l.awaitFollowers(r, now, replicationTimeout, r.hasLog)", "return nil"},
+	"skips joining followers":    {CatchUp, "join", leaderRules + "follower.go", "f.config.GetInSync() || f.joining }", "f.config.GetInSync() }"},
+	"leads on an old disk":       {CatchUp, "old-disk", leaderRules + "follower.go", "case end > r.LogEnd:", "case false:"},
+	"trusts restarted followers": {Lease, "lease-free", leaderRules + "lease.go", "f.incarnation != f.trustedIncarnation || ", ""},
 	"no folder lock":             {Identity, "folder-lock", "folder.go", "syscall.LOCK_EX", "syscall.LOCK_SH"},
 	"ignores ungranted":          {Lease, "ungranted", regionKeeper, " || without[replicaKey{l.region, l.replica}]", ""},
 	"lease from receipt":         {Lease, "late-lease", regionKeeper, "int64(t.sentAt + lease)", "now + int64(lease)"},
@@ -132,6 +133,13 @@ func TestPlantedFaultsBreakTheirRules(t *testing.T) {
 			}
 			t.Log(err)
 		})
+	}
+}
+
+// Only make slow-e2e builds these faults. This test notices at once if their code has moved.
+func TestBasicFaultsFitTheKit(t *testing.T) {
+	for _, f := range basicFaults {
+		f.writeOverlay(t)
 	}
 }
 
