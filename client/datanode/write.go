@@ -10,8 +10,8 @@ import (
 	"github.com/metasrv/metasrv/client/datanode/internal/leader"
 )
 
-// promotionTimeout is how long a request waits for the first lease of its epoch. Frontends may learn
-// of an election before the new leader does.
+// promotionTimeout is how long a request waits for the first lease of its epoch. Frontends may
+// learn of an election before the new leader does.
 const promotionTimeout = 500 * time.Millisecond
 
 // Append describes the entries that the callback of Manager.Write adds.

@@ -128,7 +128,7 @@ func TestProblemReference(t *testing.T) {
 			if len(examples[k.Name]) == 0 {
 				t.Fatalf("%s is missing in exampleProblems", k.Name)
 			}
-			links = append(links, fmt.Sprintf("[`%s`](#%[1]s)", k.Name))
+			links = append(links, fmt.Sprintf("[%#q](#%[1]s)", k.Name))
 			body.WriteString(kindSection(k, examples[k.Name][0]))
 		}
 		slices.Sort(links)
@@ -159,7 +159,7 @@ func kindSection(k health.Kind, example *metasrvpb.Problem) string {
 	for _, step := range example.Steps {
 		lines = append(lines, strings.TrimSuffix("- "+step.Advice+": "+step.Command, ": "))
 	}
-	return fmt.Sprintf("\n### `%s`\n\n%s\n\n- **Severity:** %s. **Metric:** %s.\n- **Runbook:** %s\n\n```text\n%s\n```\n",
+	return fmt.Sprintf("\n### %#q\n\n%s\n\n- **Severity:** %s. **Metric:** %s.\n- **Runbook:** %s\n\n```text\n%s\n```\n",
 		k.Name, k.Meaning, strings.Join(severities, " or "), metric, k.Runbook, strings.Join(lines, "\n"))
 }
 

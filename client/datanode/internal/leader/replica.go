@@ -39,8 +39,8 @@ func MayFollow(route *datanodepb.Route, epoch uint64, role metasrvpb.ReplicaRole
 }
 
 // Contradicts reports whether a log that ends at end has an entry of the route's epoch, where the
-// unverified leader has an older entry. That leader is on an old disk, and the logs can't be joined.
-// The replica must refuse, and the leader then resigns.
+// unverified leader has an older entry. That leader is on an old disk, and the logs can't be
+// joined. The replica must refuse, and the leader then resigns.
 func Contradicts(route *datanodepb.Route, end Position) bool {
 	forks := route.GetForks()
 	if route.VerifiedSequence != nil || len(forks) == 0 {

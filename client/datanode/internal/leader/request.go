@@ -19,7 +19,7 @@ const (
 )
 
 var (
-	// ErrPending means that a request must be polled again: after Output.Changed, or at its deadline.
+	// ErrPending means that a request needs a Poll after Output.Changed, or at its deadline.
 	ErrPending = errors.New("the request is waiting")
 	// ErrFollowerFailed means that an in-sync follower has not stored a write in time.
 	ErrFollowerFailed = &metasrv.Error{Kind: metasrv.KindUnavailable, Reason: "FOLLOWER_FAILED"}

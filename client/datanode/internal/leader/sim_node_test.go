@@ -178,8 +178,8 @@ func (n *node) follow(route *datanodepb.Route, log entries) Response {
 	return Response{Ack: &datanodepb.Ack{LogEpoch: end.Epoch, LogSequence: end.Seq, SchemaVersion: n.schema, Incarnation: n.incarnation}}
 }
 
-// store does what datanode.Node.Follow asks of a Store. A log that ends in the leader's epoch counts
-// as a part of the leader's log.
+// store does what datanode.Node.Follow asks of a Store. A log that ends in the leader's epoch
+// counts as a part of the leader's log.
 func (n *node) store(epoch uint64, log entries) {
 	common := len(n.log)
 	if n.log.end().Epoch != epoch {
