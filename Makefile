@@ -462,8 +462,8 @@ conformance: programs ## Run metactl check datanode on examples/kv, examples/peb
 	}
 	check kv & kv=$$!
 	check pebble & pebble=$$!
-	$(BIN)/metactl check datanode --shared -- \
-	  $(BIN)/kv -id {id} -addr {addr} -store {store} -metasrv {metasrv} serve | sed 's/^/shared\t/' & shared=$$!
+	{ $(BIN)/metactl check datanode --shared -- \
+	  $(BIN)/kv -id {id} -addr {addr} -store {store} -metasrv {metasrv} serve | sed 's/^/shared\t/'; } & shared=$$!
 	failed=0
 	$(BIN)/metactl check datanode --strict --log-mib 80 -- \
 	  $(BIN)/tsdb datanode --node-id {id} --listen {addr} --data-dir {dir} --metasrv {metasrv} | sed 's/^/tsdb\t/' || failed=1

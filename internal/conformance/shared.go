@@ -198,8 +198,11 @@ func checkBadStore(c *cluster) {
 func checkMove(c *cluster) {
 	t := c.createSharedTable("t")
 	old := t.owner()
+	var newest string // a garbage collection may end after the handover, but keeps this object
 	c.store.setTreatment(func(r storeRequest) treatment {
-		if r.node == old.id && r.is(deleteOp, t.prefix()) {
+		if r.node == old.id && r.is(putOp, t.prefix()) {
+			newest = r.keys[0]
+		} else if r.node == old.id && r.is(deleteOp, t.prefix()) && (newest == "" || slices.Contains(r.keys, newest)) {
 			c.relay.with(old.id, func(l *link) {
 				if replica := l.replicas[old.route.GetReplicaId()]; replica != nil && replica.GetDemoted() {
 					c.fail(KeepData.broken("node %d has deleted %s after it had handed the region over", old.id, r.keys[0]))
