@@ -1,6 +1,7 @@
 package memnet
 
 import (
+	"bytes"
 	"errors"
 	"io"
 	"net"
@@ -69,6 +70,10 @@ type pipe struct {
 	chunks  []chunk
 	bytes   int
 	changed chan struct{}
+	// unsent has the writes that are not on the link yet. paused is set while the link is busy with
+	// earlier data.
+	unsent [][]byte
+	paused bool
 	// lastArrival is the arrival time of the latest chunk. Later chunks arrive after it.
 	lastArrival                 time.Time
 	readDeadline, writeDeadline time.Time
@@ -110,13 +115,19 @@ func (p *pipe) closeRead() {
 }
 
 func (p *pipe) send(data []byte) {
-	due := time.Now().Add(p.link.delay)
+	p.unsent = append(p.unsent, data)
+	p.bytes += len(data)
+	p.transmit()
+}
+
+// deliver lets data arrive after the given time, and after all earlier data.
+func (p *pipe) deliver(data []byte, after time.Duration) {
+	due := time.Now().Add(after)
 	if due.Before(p.lastArrival) {
 		due = p.lastArrival
 	}
 	p.lastArrival = due
 	p.chunks = append(p.chunks, chunk{data, due})
-	p.bytes += len(data)
 	p.wake()
 }
 
@@ -169,21 +180,25 @@ func (p *pipe) readChunk(head *chunk, b []byte) (int, error) {
 func (p *pipe) write(b []byte, back *pipe) (int, error) {
 	p.net.mu.Lock()
 	defer p.net.mu.Unlock()
+	written := 0
 	for {
 		now := time.Now()
 		closing := p.readerClosed && !back.link.held
 		switch {
 		case p.closed:
-			return 0, net.ErrClosed
+			return written, net.ErrClosed
 		case p.broken, closing && isExpired(back.lastArrival, now):
-			return 0, errReset
+			return written, errReset
 		case isExpired(p.writeDeadline, now):
-			return 0, os.ErrDeadlineExceeded
+			return written, os.ErrDeadlineExceeded
 		case len(b) == 0:
 			return 0, nil
 		case p.bytes < windowBytes:
-			p.send(append([]byte(nil), b...))
-			return len(b), nil
+			written += p.accept(b[written:])
+			if written == len(b) {
+				return written, nil
+			}
+			continue
 		}
 		next := p.writeDeadline
 		if closing && (next.IsZero() || back.lastArrival.Before(next)) {
@@ -191,6 +206,16 @@ func (p *pipe) write(b []byte, back *pipe) (int, error) {
 		}
 		p.wait(next, now)
 	}
+}
+
+// accept sends b, and returns its length. On a link that is limited or lossy, it sends only as much
+// as fits into the window.
+func (p *pipe) accept(b []byte) int {
+	if p.link.isShaped() {
+		b = b[:min(len(b), max(windowBytes-p.bytes, segmentBytes))]
+	}
+	p.send(bytes.Clone(b))
+	return len(b)
 }
 
 // wait blocks until the pipe changes or the given time is reached. It releases Net.mu meanwhile.

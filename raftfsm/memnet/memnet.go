@@ -4,12 +4,14 @@
 // A host's name is the part of its addresses before the colon. Each direction between two hosts is
 // a separate link. Hold buffers a link's data until Release, to simulate packet loss or a paused
 // process. Cut breaks all connections of a host. Refuse breaks the connections between two hosts.
+// Limit, Lose and DropLarge cause partial faults, as TCP shows them to a program.
 package memnet
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"strings"
 	"sync"
@@ -32,6 +34,13 @@ type Net struct {
 type link struct {
 	held, refused bool
 	delay         time.Duration
+	// bottleneck is nil if the bandwidth has no limit.
+	bottleneck *bottleneck
+	// loss is the share of lost packets, which random draws.
+	loss   float64
+	random *rand.Rand
+	// mtu is the size of the largest write that passes, or 0 for any size.
+	mtu int
 }
 
 // hostOf returns the host of an address.
@@ -148,6 +157,7 @@ func (n *Net) resetConn(c *conn) {
 // notify wakes all waiting readers, writers and dialers. n.mu is held.
 func (n *Net) notify() {
 	for c := range n.conns {
+		c.in.transmit()
 		c.in.wake()
 		c.out.wake()
 	}
