@@ -23,6 +23,62 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// LinkState says how well a link between two members works.
+type LinkState int32
+
+const (
+	// The link has not been measured for long enough.
+	LinkState_LINK_STATE_UNSPECIFIED LinkState = 0
+	LinkState_LINK_STATE_UP          LinkState = 1
+	// Many pings take much longer than the round trip, as they do if packets are lost.
+	LinkState_LINK_STATE_LOSSY LinkState = 2
+	// Pings get no responses.
+	LinkState_LINK_STATE_DOWN LinkState = 3
+)
+
+// Enum value maps for LinkState.
+var (
+	LinkState_name = map[int32]string{
+		0: "LINK_STATE_UNSPECIFIED",
+		1: "LINK_STATE_UP",
+		2: "LINK_STATE_LOSSY",
+		3: "LINK_STATE_DOWN",
+	}
+	LinkState_value = map[string]int32{
+		"LINK_STATE_UNSPECIFIED": 0,
+		"LINK_STATE_UP":          1,
+		"LINK_STATE_LOSSY":       2,
+		"LINK_STATE_DOWN":        3,
+	}
+)
+
+func (x LinkState) Enum() *LinkState {
+	p := new(LinkState)
+	*p = x
+	return p
+}
+
+func (x LinkState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (LinkState) Descriptor() protoreflect.EnumDescriptor {
+	return file_metasrv_peer_v1_peer_proto_enumTypes[0].Descriptor()
+}
+
+func (LinkState) Type() protoreflect.EnumType {
+	return &file_metasrv_peer_v1_peer_proto_enumTypes[0]
+}
+
+func (x LinkState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use LinkState.Descriptor instead.
+func (LinkState) EnumDescriptor() ([]byte, []int) {
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{0}
+}
+
 // Standing is the membership status of a member that has no data.
 type Standing int32
 
@@ -70,11 +126,11 @@ func (x Standing) String() string {
 }
 
 func (Standing) Descriptor() protoreflect.EnumDescriptor {
-	return file_metasrv_peer_v1_peer_proto_enumTypes[0].Descriptor()
+	return file_metasrv_peer_v1_peer_proto_enumTypes[1].Descriptor()
 }
 
 func (Standing) Type() protoreflect.EnumType {
-	return &file_metasrv_peer_v1_peer_proto_enumTypes[0]
+	return &file_metasrv_peer_v1_peer_proto_enumTypes[1]
 }
 
 func (x Standing) Number() protoreflect.EnumNumber {
@@ -83,7 +139,7 @@ func (x Standing) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Standing.Descriptor instead.
 func (Standing) EnumDescriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{0}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{1}
 }
 
 // LoadKind says whose load a history has.
@@ -125,11 +181,11 @@ func (x LoadKind) String() string {
 }
 
 func (LoadKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_metasrv_peer_v1_peer_proto_enumTypes[1].Descriptor()
+	return file_metasrv_peer_v1_peer_proto_enumTypes[2].Descriptor()
 }
 
 func (LoadKind) Type() protoreflect.EnumType {
-	return &file_metasrv_peer_v1_peer_proto_enumTypes[1]
+	return &file_metasrv_peer_v1_peer_proto_enumTypes[2]
 }
 
 func (x LoadKind) Number() protoreflect.EnumNumber {
@@ -138,7 +194,7 @@ func (x LoadKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LoadKind.Descriptor instead.
 func (LoadKind) EnumDescriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{1}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{2}
 }
 
 // Request is a request from one member to another. It uses the raft port.
@@ -771,7 +827,9 @@ type MemberReport struct {
 	// A number that changes with each start of the member.
 	ProcessId uint64 `protobuf:"varint,11,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"`
 	// The datanodes of other clusters that the member has recently refused, at most 1,000.
-	ForeignNodes  []*ForeignNode `protobuf:"bytes,12,rep,name=foreign_nodes,json=foreignNodes,proto3" json:"foreign_nodes,omitempty"`
+	ForeignNodes []*ForeignNode `protobuf:"bytes,12,rep,name=foreign_nodes,json=foreignNodes,proto3" json:"foreign_nodes,omitempty"`
+	// The member's links to the other members.
+	Links         []*Link `protobuf:"bytes,13,rep,name=links,proto3" json:"links,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -890,6 +948,75 @@ func (x *MemberReport) GetForeignNodes() []*ForeignNode {
 	return nil
 }
 
+func (x *MemberReport) GetLinks() []*Link {
+	if x != nil {
+		return x.Links
+	}
+	return nil
+}
+
+// Link is what a member has measured of its link to another member.
+type Link struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	MemberId string                 `protobuf:"bytes,1,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	// The usual round trip of a ping, in microseconds. 0: no ping has got a response yet.
+	RoundTripUs   uint64    `protobuf:"varint,2,opt,name=round_trip_us,json=roundTripUs,proto3" json:"round_trip_us,omitempty"`
+	State         LinkState `protobuf:"varint,3,opt,name=state,proto3,enum=metasrv.peer.v1.LinkState" json:"state,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Link) Reset() {
+	*x = Link{}
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Link) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Link) ProtoMessage() {}
+
+func (x *Link) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Link.ProtoReflect.Descriptor instead.
+func (*Link) Descriptor() ([]byte, []int) {
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Link) GetMemberId() string {
+	if x != nil {
+		return x.MemberId
+	}
+	return ""
+}
+
+func (x *Link) GetRoundTripUs() uint64 {
+	if x != nil {
+		return x.RoundTripUs
+	}
+	return 0
+}
+
+func (x *Link) GetState() LinkState {
+	if x != nil {
+		return x.State
+	}
+	return LinkState_LINK_STATE_UNSPECIFIED
+}
+
 // ForeignNode is a datanode whose heartbeat was refused, because it belongs to another cluster.
 type ForeignNode struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -905,7 +1032,7 @@ type ForeignNode struct {
 
 func (x *ForeignNode) Reset() {
 	*x = ForeignNode{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[7]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -917,7 +1044,7 @@ func (x *ForeignNode) String() string {
 func (*ForeignNode) ProtoMessage() {}
 
 func (x *ForeignNode) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[7]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -930,7 +1057,7 @@ func (x *ForeignNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForeignNode.ProtoReflect.Descriptor instead.
 func (*ForeignNode) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{7}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ForeignNode) GetClusterId() uint64 {
@@ -980,7 +1107,7 @@ type Expiry struct {
 
 func (x *Expiry) Reset() {
 	*x = Expiry{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[8]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -992,7 +1119,7 @@ func (x *Expiry) String() string {
 func (*Expiry) ProtoMessage() {}
 
 func (x *Expiry) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[8]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1005,7 +1132,7 @@ func (x *Expiry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expiry.ProtoReflect.Descriptor instead.
 func (*Expiry) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{8}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Expiry) GetKind() string {
@@ -1063,7 +1190,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1075,7 +1202,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1088,7 +1215,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{9}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *TransferRequest) GetId() string {
@@ -1119,7 +1246,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1131,7 +1258,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1144,7 +1271,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{10}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *TransferResponse) GetId() string {
@@ -1178,7 +1305,7 @@ type PublishRequest struct {
 
 func (x *PublishRequest) Reset() {
 	*x = PublishRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1190,7 +1317,7 @@ func (x *PublishRequest) String() string {
 func (*PublishRequest) ProtoMessage() {}
 
 func (x *PublishRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1203,7 +1330,7 @@ func (x *PublishRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishRequest.ProtoReflect.Descriptor instead.
 func (*PublishRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{11}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PublishRequest) GetMember() *v11.MemberRecord {
@@ -1233,7 +1360,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1245,7 +1372,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1258,7 +1385,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{12}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *HistoryRequest) GetMemberId() string {
@@ -1311,7 +1438,7 @@ type Process struct {
 
 func (x *Process) Reset() {
 	*x = Process{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1323,7 +1450,7 @@ func (x *Process) String() string {
 func (*Process) ProtoMessage() {}
 
 func (x *Process) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1336,7 +1463,7 @@ func (x *Process) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Process.ProtoReflect.Descriptor instead.
 func (*Process) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{13}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Process) GetId() uint64 {
@@ -1412,7 +1539,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[14]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1424,7 +1551,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[14]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1437,7 +1564,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{14}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *HistoryResponse) GetKnown() bool {
@@ -1588,7 +1715,7 @@ type EmptyMember struct {
 
 func (x *EmptyMember) Reset() {
 	*x = EmptyMember{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1600,7 +1727,7 @@ func (x *EmptyMember) String() string {
 func (*EmptyMember) ProtoMessage() {}
 
 func (x *EmptyMember) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1613,7 +1740,7 @@ func (x *EmptyMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EmptyMember.ProtoReflect.Descriptor instead.
 func (*EmptyMember) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{15}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *EmptyMember) GetRaftAddr() string {
@@ -1678,7 +1805,7 @@ type InitialMember struct {
 
 func (x *InitialMember) Reset() {
 	*x = InitialMember{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1690,7 +1817,7 @@ func (x *InitialMember) String() string {
 func (*InitialMember) ProtoMessage() {}
 
 func (x *InitialMember) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1703,7 +1830,7 @@ func (x *InitialMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitialMember.ProtoReflect.Descriptor instead.
 func (*InitialMember) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{16}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *InitialMember) GetId() string {
@@ -1738,7 +1865,7 @@ type LogPosition struct {
 
 func (x *LogPosition) Reset() {
 	*x = LogPosition{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1750,7 +1877,7 @@ func (x *LogPosition) String() string {
 func (*LogPosition) ProtoMessage() {}
 
 func (x *LogPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1763,7 +1890,7 @@ func (x *LogPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogPosition.ProtoReflect.Descriptor instead.
 func (*LogPosition) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{17}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *LogPosition) GetIndex() uint64 {
@@ -1792,7 +1919,7 @@ type HistoryMember struct {
 
 func (x *HistoryMember) Reset() {
 	*x = HistoryMember{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1804,7 +1931,7 @@ func (x *HistoryMember) String() string {
 func (*HistoryMember) ProtoMessage() {}
 
 func (x *HistoryMember) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1817,7 +1944,7 @@ func (x *HistoryMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryMember.ProtoReflect.Descriptor instead.
 func (*HistoryMember) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{18}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *HistoryMember) GetId() string {
@@ -1855,7 +1982,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1867,7 +1994,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1880,7 +2007,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{19}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *JoinRequest) GetMemberId() string {
@@ -1917,7 +2044,7 @@ type AutoJoin struct {
 
 func (x *AutoJoin) Reset() {
 	*x = AutoJoin{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[20]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1929,7 +2056,7 @@ func (x *AutoJoin) String() string {
 func (*AutoJoin) ProtoMessage() {}
 
 func (x *AutoJoin) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[20]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1942,7 +2069,7 @@ func (x *AutoJoin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutoJoin.ProtoReflect.Descriptor instead.
 func (*AutoJoin) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{20}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AutoJoin) GetInitialAddrs() []string {
@@ -1980,7 +2107,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[21]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1992,7 +2119,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[21]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2005,7 +2132,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{21}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *JoinResponse) GetStanding() Standing {
@@ -2067,7 +2194,7 @@ type BarrierRequest struct {
 
 func (x *BarrierRequest) Reset() {
 	*x = BarrierRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[22]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2079,7 +2206,7 @@ func (x *BarrierRequest) String() string {
 func (*BarrierRequest) ProtoMessage() {}
 
 func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[22]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2092,7 +2219,7 @@ func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierRequest.ProtoReflect.Descriptor instead.
 func (*BarrierRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{22}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{23}
 }
 
 // BarrierResponse is the response to BarrierRequest.
@@ -2106,7 +2233,7 @@ type BarrierResponse struct {
 
 func (x *BarrierResponse) Reset() {
 	*x = BarrierResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[23]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2118,7 +2245,7 @@ func (x *BarrierResponse) String() string {
 func (*BarrierResponse) ProtoMessage() {}
 
 func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[23]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2131,7 +2258,7 @@ func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierResponse.ProtoReflect.Descriptor instead.
 func (*BarrierResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{23}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *BarrierResponse) GetIndex() uint64 {
@@ -2150,7 +2277,7 @@ type HashesRequest struct {
 
 func (x *HashesRequest) Reset() {
 	*x = HashesRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[24]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2162,7 +2289,7 @@ func (x *HashesRequest) String() string {
 func (*HashesRequest) ProtoMessage() {}
 
 func (x *HashesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[24]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2175,7 +2302,7 @@ func (x *HashesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashesRequest.ProtoReflect.Descriptor instead.
 func (*HashesRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{24}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{25}
 }
 
 // HashesResponse is the response to HashesRequest.
@@ -2191,7 +2318,7 @@ type HashesResponse struct {
 
 func (x *HashesResponse) Reset() {
 	*x = HashesResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[25]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2203,7 +2330,7 @@ func (x *HashesResponse) String() string {
 func (*HashesResponse) ProtoMessage() {}
 
 func (x *HashesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[25]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2216,7 +2343,7 @@ func (x *HashesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashesResponse.ProtoReflect.Descriptor instead.
 func (*HashesResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{25}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *HashesResponse) GetHashes() []*StateHash {
@@ -2244,7 +2371,7 @@ type StateHash struct {
 
 func (x *StateHash) Reset() {
 	*x = StateHash{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2256,7 +2383,7 @@ func (x *StateHash) String() string {
 func (*StateHash) ProtoMessage() {}
 
 func (x *StateHash) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2269,7 +2396,7 @@ func (x *StateHash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateHash.ProtoReflect.Descriptor instead.
 func (*StateHash) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{26}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *StateHash) GetIndex() uint64 {
@@ -2300,7 +2427,7 @@ type LoadsRequest struct {
 
 func (x *LoadsRequest) Reset() {
 	*x = LoadsRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2312,7 +2439,7 @@ func (x *LoadsRequest) String() string {
 func (*LoadsRequest) ProtoMessage() {}
 
 func (x *LoadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2325,7 +2452,7 @@ func (x *LoadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadsRequest.ProtoReflect.Descriptor instead.
 func (*LoadsRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{27}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *LoadsRequest) GetAfter() uint64 {
@@ -2362,7 +2489,7 @@ type LoadsResponse struct {
 
 func (x *LoadsResponse) Reset() {
 	*x = LoadsResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2374,7 +2501,7 @@ func (x *LoadsResponse) String() string {
 func (*LoadsResponse) ProtoMessage() {}
 
 func (x *LoadsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2387,7 +2514,7 @@ func (x *LoadsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadsResponse.ProtoReflect.Descriptor instead.
 func (*LoadsResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{28}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *LoadsResponse) GetRecords() []*LoadRecord {
@@ -2447,7 +2574,7 @@ type LoadRecord struct {
 
 func (x *LoadRecord) Reset() {
 	*x = LoadRecord{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2459,7 +2586,7 @@ func (x *LoadRecord) String() string {
 func (*LoadRecord) ProtoMessage() {}
 
 func (x *LoadRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2472,7 +2599,7 @@ func (x *LoadRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadRecord.ProtoReflect.Descriptor instead.
 func (*LoadRecord) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{29}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *LoadRecord) GetNumber() uint64 {
@@ -2572,7 +2699,7 @@ type ReplacedRegions struct {
 
 func (x *ReplacedRegions) Reset() {
 	*x = ReplacedRegions{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[30]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2584,7 +2711,7 @@ func (x *ReplacedRegions) String() string {
 func (*ReplacedRegions) ProtoMessage() {}
 
 func (x *ReplacedRegions) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[30]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2597,7 +2724,7 @@ func (x *ReplacedRegions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplacedRegions.ProtoReflect.Descriptor instead.
 func (*ReplacedRegions) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{30}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ReplacedRegions) GetTableId() uint64 {
@@ -2631,7 +2758,7 @@ type MinuteLoads struct {
 
 func (x *MinuteLoads) Reset() {
 	*x = MinuteLoads{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[31]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2643,7 +2770,7 @@ func (x *MinuteLoads) String() string {
 func (*MinuteLoads) ProtoMessage() {}
 
 func (x *MinuteLoads) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[31]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2656,7 +2783,7 @@ func (x *MinuteLoads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MinuteLoads.ProtoReflect.Descriptor instead.
 func (*MinuteLoads) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{31}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *MinuteLoads) GetNodeIds() []uint64 {
@@ -2704,7 +2831,7 @@ type TableLoads struct {
 
 func (x *TableLoads) Reset() {
 	*x = TableLoads{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[32]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2716,7 +2843,7 @@ func (x *TableLoads) String() string {
 func (*TableLoads) ProtoMessage() {}
 
 func (x *TableLoads) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[32]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2729,7 +2856,7 @@ func (x *TableLoads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableLoads.ProtoReflect.Descriptor instead.
 func (*TableLoads) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{32}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *TableLoads) GetTableIds() []uint64 {
@@ -2775,7 +2902,7 @@ type SparseTableLoads struct {
 
 func (x *SparseTableLoads) Reset() {
 	*x = SparseTableLoads{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[33]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2787,7 +2914,7 @@ func (x *SparseTableLoads) String() string {
 func (*SparseTableLoads) ProtoMessage() {}
 
 func (x *SparseTableLoads) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[33]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2800,7 +2927,7 @@ func (x *SparseTableLoads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SparseTableLoads.ProtoReflect.Descriptor instead.
 func (*SparseTableLoads) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{33}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SparseTableLoads) GetTableId() uint64 {
@@ -2842,7 +2969,7 @@ type RegionOrigin struct {
 
 func (x *RegionOrigin) Reset() {
 	*x = RegionOrigin{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[34]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2854,7 +2981,7 @@ func (x *RegionOrigin) String() string {
 func (*RegionOrigin) ProtoMessage() {}
 
 func (x *RegionOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[34]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2867,7 +2994,7 @@ func (x *RegionOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionOrigin.ProtoReflect.Descriptor instead.
 func (*RegionOrigin) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{34}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RegionOrigin) GetRegionNumber() uint32 {
@@ -2903,7 +3030,7 @@ type WindowEnd struct {
 
 func (x *WindowEnd) Reset() {
 	*x = WindowEnd{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[35]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2915,7 +3042,7 @@ func (x *WindowEnd) String() string {
 func (*WindowEnd) ProtoMessage() {}
 
 func (x *WindowEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[35]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2928,7 +3055,7 @@ func (x *WindowEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WindowEnd.ProtoReflect.Descriptor instead.
 func (*WindowEnd) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{35}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *WindowEnd) GetNodeIds() []uint64 {
@@ -2963,7 +3090,7 @@ type LoadKey struct {
 
 func (x *LoadKey) Reset() {
 	*x = LoadKey{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[36]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2975,7 +3102,7 @@ func (x *LoadKey) String() string {
 func (*LoadKey) ProtoMessage() {}
 
 func (x *LoadKey) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[36]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2988,7 +3115,7 @@ func (x *LoadKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadKey.ProtoReflect.Descriptor instead.
 func (*LoadKey) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{36}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *LoadKey) GetKind() LoadKind {
@@ -3023,7 +3150,7 @@ type LoadHistory struct {
 
 func (x *LoadHistory) Reset() {
 	*x = LoadHistory{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[37]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3035,7 +3162,7 @@ func (x *LoadHistory) String() string {
 func (*LoadHistory) ProtoMessage() {}
 
 func (x *LoadHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[37]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3048,7 +3175,7 @@ func (x *LoadHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadHistory.ProtoReflect.Descriptor instead.
 func (*LoadHistory) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{37}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *LoadHistory) GetKey() *LoadKey {
@@ -3097,7 +3224,7 @@ type AuditRequest struct {
 
 func (x *AuditRequest) Reset() {
 	*x = AuditRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[38]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3109,7 +3236,7 @@ func (x *AuditRequest) String() string {
 func (*AuditRequest) ProtoMessage() {}
 
 func (x *AuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[38]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3122,7 +3249,7 @@ func (x *AuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRequest.ProtoReflect.Descriptor instead.
 func (*AuditRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{38}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *AuditRequest) GetRecord() *v11.RecordCalls {
@@ -3179,7 +3306,7 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\bdisk_out\x18\x05 \x01(\bR\adiskOut\x12\x1b\n" +
 	"\tnot_ready\x18\x06 \x01(\tR\bnotReady\x12\x18\n" +
 	"\anotices\x18\a \x03(\tR\anotices\x125\n" +
-	"\x06report\x18\b \x01(\v2\x1d.metasrv.peer.v1.MemberReportR\x06report\"\x9a\x04\n" +
+	"\x06report\x18\b \x01(\v2\x1d.metasrv.peer.v1.MemberReportR\x06report\"\xc7\x04\n" +
 	"\fMemberReport\x12'\n" +
 	"\x0fleader_priority\x18\x01 \x01(\rR\x0eleaderPriority\x12$\n" +
 	"\x0ewrite_times_us\x18\x02 \x03(\x04R\fwriteTimesUs\x12\x18\n" +
@@ -3194,7 +3321,12 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	" \x03(\v2\x13.metasrv.v1.ProblemR\anotices\x12\x1d\n" +
 	"\n" +
 	"process_id\x18\v \x01(\x04R\tprocessId\x12A\n" +
-	"\rforeign_nodes\x18\f \x03(\v2\x1c.metasrv.peer.v1.ForeignNodeR\fforeignNodes\"p\n" +
+	"\rforeign_nodes\x18\f \x03(\v2\x1c.metasrv.peer.v1.ForeignNodeR\fforeignNodes\x12+\n" +
+	"\x05links\x18\r \x03(\v2\x15.metasrv.peer.v1.LinkR\x05links\"y\n" +
+	"\x04Link\x12\x1b\n" +
+	"\tmember_id\x18\x01 \x01(\tR\bmemberId\x12\"\n" +
+	"\rround_trip_us\x18\x02 \x01(\x04R\vroundTripUs\x120\n" +
+	"\x05state\x18\x03 \x01(\x0e2\x1a.metasrv.peer.v1.LinkStateR\x05state\"p\n" +
 	"\vForeignNode\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -3358,7 +3490,12 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\acontent\x18\x04 \x01(\fR\acontent\x12\x16\n" +
 	"\x06format\x18\x05 \x01(\rR\x06format\"G\n" +
 	"\fAuditRequest\x127\n" +
-	"\x06record\x18\x01 \x01(\v2\x1f.metasrv.storage.v1.RecordCallsR\x06record*\x96\x01\n" +
+	"\x06record\x18\x01 \x01(\v2\x1f.metasrv.storage.v1.RecordCallsR\x06record*e\n" +
+	"\tLinkState\x12\x1a\n" +
+	"\x16LINK_STATE_UNSPECIFIED\x10\x00\x12\x11\n" +
+	"\rLINK_STATE_UP\x10\x01\x12\x14\n" +
+	"\x10LINK_STATE_LOSSY\x10\x02\x12\x13\n" +
+	"\x0fLINK_STATE_DOWN\x10\x03*\x96\x01\n" +
 	"\bStanding\x12\x18\n" +
 	"\x14STANDING_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13STANDING_ASK_LEADER\x10\x01\x12\x15\n" +
@@ -3384,109 +3521,113 @@ func file_metasrv_peer_v1_peer_proto_rawDescGZIP() []byte {
 	return file_metasrv_peer_v1_peer_proto_rawDescData
 }
 
-var file_metasrv_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_metasrv_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_metasrv_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_metasrv_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
 var file_metasrv_peer_v1_peer_proto_goTypes = []any{
-	(Standing)(0),               // 0: metasrv.peer.v1.Standing
-	(LoadKind)(0),               // 1: metasrv.peer.v1.LoadKind
-	(*Request)(nil),             // 2: metasrv.peer.v1.Request
-	(*Response)(nil),            // 3: metasrv.peer.v1.Response
-	(*CallerRequest)(nil),       // 4: metasrv.peer.v1.CallerRequest
-	(*CallerResponse)(nil),      // 5: metasrv.peer.v1.CallerResponse
-	(*TermRequest)(nil),         // 6: metasrv.peer.v1.TermRequest
-	(*TermResponse)(nil),        // 7: metasrv.peer.v1.TermResponse
-	(*MemberReport)(nil),        // 8: metasrv.peer.v1.MemberReport
-	(*ForeignNode)(nil),         // 9: metasrv.peer.v1.ForeignNode
-	(*Expiry)(nil),              // 10: metasrv.peer.v1.Expiry
-	(*TransferRequest)(nil),     // 11: metasrv.peer.v1.TransferRequest
-	(*TransferResponse)(nil),    // 12: metasrv.peer.v1.TransferResponse
-	(*PublishRequest)(nil),      // 13: metasrv.peer.v1.PublishRequest
-	(*HistoryRequest)(nil),      // 14: metasrv.peer.v1.HistoryRequest
-	(*Process)(nil),             // 15: metasrv.peer.v1.Process
-	(*HistoryResponse)(nil),     // 16: metasrv.peer.v1.HistoryResponse
-	(*EmptyMember)(nil),         // 17: metasrv.peer.v1.EmptyMember
-	(*InitialMember)(nil),       // 18: metasrv.peer.v1.InitialMember
-	(*LogPosition)(nil),         // 19: metasrv.peer.v1.LogPosition
-	(*HistoryMember)(nil),       // 20: metasrv.peer.v1.HistoryMember
-	(*JoinRequest)(nil),         // 21: metasrv.peer.v1.JoinRequest
-	(*AutoJoin)(nil),            // 22: metasrv.peer.v1.AutoJoin
-	(*JoinResponse)(nil),        // 23: metasrv.peer.v1.JoinResponse
-	(*BarrierRequest)(nil),      // 24: metasrv.peer.v1.BarrierRequest
-	(*BarrierResponse)(nil),     // 25: metasrv.peer.v1.BarrierResponse
-	(*HashesRequest)(nil),       // 26: metasrv.peer.v1.HashesRequest
-	(*HashesResponse)(nil),      // 27: metasrv.peer.v1.HashesResponse
-	(*StateHash)(nil),           // 28: metasrv.peer.v1.StateHash
-	(*LoadsRequest)(nil),        // 29: metasrv.peer.v1.LoadsRequest
-	(*LoadsResponse)(nil),       // 30: metasrv.peer.v1.LoadsResponse
-	(*LoadRecord)(nil),          // 31: metasrv.peer.v1.LoadRecord
-	(*ReplacedRegions)(nil),     // 32: metasrv.peer.v1.ReplacedRegions
-	(*MinuteLoads)(nil),         // 33: metasrv.peer.v1.MinuteLoads
-	(*TableLoads)(nil),          // 34: metasrv.peer.v1.TableLoads
-	(*SparseTableLoads)(nil),    // 35: metasrv.peer.v1.SparseTableLoads
-	(*RegionOrigin)(nil),        // 36: metasrv.peer.v1.RegionOrigin
-	(*WindowEnd)(nil),           // 37: metasrv.peer.v1.WindowEnd
-	(*LoadKey)(nil),             // 38: metasrv.peer.v1.LoadKey
-	(*LoadHistory)(nil),         // 39: metasrv.peer.v1.LoadHistory
-	(*AuditRequest)(nil),        // 40: metasrv.peer.v1.AuditRequest
-	(*v1.Problem)(nil),          // 41: metasrv.v1.Problem
-	(*v1.SecuritySettings)(nil), // 42: metasrv.v1.SecuritySettings
-	(v1.Role)(0),                // 43: metasrv.v1.Role
-	(*v11.MemberRecord)(nil),    // 44: metasrv.storage.v1.MemberRecord
-	(*v11.RecordCalls)(nil),     // 45: metasrv.storage.v1.RecordCalls
+	(LinkState)(0),              // 0: metasrv.peer.v1.LinkState
+	(Standing)(0),               // 1: metasrv.peer.v1.Standing
+	(LoadKind)(0),               // 2: metasrv.peer.v1.LoadKind
+	(*Request)(nil),             // 3: metasrv.peer.v1.Request
+	(*Response)(nil),            // 4: metasrv.peer.v1.Response
+	(*CallerRequest)(nil),       // 5: metasrv.peer.v1.CallerRequest
+	(*CallerResponse)(nil),      // 6: metasrv.peer.v1.CallerResponse
+	(*TermRequest)(nil),         // 7: metasrv.peer.v1.TermRequest
+	(*TermResponse)(nil),        // 8: metasrv.peer.v1.TermResponse
+	(*MemberReport)(nil),        // 9: metasrv.peer.v1.MemberReport
+	(*Link)(nil),                // 10: metasrv.peer.v1.Link
+	(*ForeignNode)(nil),         // 11: metasrv.peer.v1.ForeignNode
+	(*Expiry)(nil),              // 12: metasrv.peer.v1.Expiry
+	(*TransferRequest)(nil),     // 13: metasrv.peer.v1.TransferRequest
+	(*TransferResponse)(nil),    // 14: metasrv.peer.v1.TransferResponse
+	(*PublishRequest)(nil),      // 15: metasrv.peer.v1.PublishRequest
+	(*HistoryRequest)(nil),      // 16: metasrv.peer.v1.HistoryRequest
+	(*Process)(nil),             // 17: metasrv.peer.v1.Process
+	(*HistoryResponse)(nil),     // 18: metasrv.peer.v1.HistoryResponse
+	(*EmptyMember)(nil),         // 19: metasrv.peer.v1.EmptyMember
+	(*InitialMember)(nil),       // 20: metasrv.peer.v1.InitialMember
+	(*LogPosition)(nil),         // 21: metasrv.peer.v1.LogPosition
+	(*HistoryMember)(nil),       // 22: metasrv.peer.v1.HistoryMember
+	(*JoinRequest)(nil),         // 23: metasrv.peer.v1.JoinRequest
+	(*AutoJoin)(nil),            // 24: metasrv.peer.v1.AutoJoin
+	(*JoinResponse)(nil),        // 25: metasrv.peer.v1.JoinResponse
+	(*BarrierRequest)(nil),      // 26: metasrv.peer.v1.BarrierRequest
+	(*BarrierResponse)(nil),     // 27: metasrv.peer.v1.BarrierResponse
+	(*HashesRequest)(nil),       // 28: metasrv.peer.v1.HashesRequest
+	(*HashesResponse)(nil),      // 29: metasrv.peer.v1.HashesResponse
+	(*StateHash)(nil),           // 30: metasrv.peer.v1.StateHash
+	(*LoadsRequest)(nil),        // 31: metasrv.peer.v1.LoadsRequest
+	(*LoadsResponse)(nil),       // 32: metasrv.peer.v1.LoadsResponse
+	(*LoadRecord)(nil),          // 33: metasrv.peer.v1.LoadRecord
+	(*ReplacedRegions)(nil),     // 34: metasrv.peer.v1.ReplacedRegions
+	(*MinuteLoads)(nil),         // 35: metasrv.peer.v1.MinuteLoads
+	(*TableLoads)(nil),          // 36: metasrv.peer.v1.TableLoads
+	(*SparseTableLoads)(nil),    // 37: metasrv.peer.v1.SparseTableLoads
+	(*RegionOrigin)(nil),        // 38: metasrv.peer.v1.RegionOrigin
+	(*WindowEnd)(nil),           // 39: metasrv.peer.v1.WindowEnd
+	(*LoadKey)(nil),             // 40: metasrv.peer.v1.LoadKey
+	(*LoadHistory)(nil),         // 41: metasrv.peer.v1.LoadHistory
+	(*AuditRequest)(nil),        // 42: metasrv.peer.v1.AuditRequest
+	(*v1.Problem)(nil),          // 43: metasrv.v1.Problem
+	(*v1.SecuritySettings)(nil), // 44: metasrv.v1.SecuritySettings
+	(v1.Role)(0),                // 45: metasrv.v1.Role
+	(*v11.MemberRecord)(nil),    // 46: metasrv.storage.v1.MemberRecord
+	(*v11.RecordCalls)(nil),     // 47: metasrv.storage.v1.RecordCalls
 }
 var file_metasrv_peer_v1_peer_proto_depIdxs = []int32{
-	6,  // 0: metasrv.peer.v1.Request.term:type_name -> metasrv.peer.v1.TermRequest
-	13, // 1: metasrv.peer.v1.Request.publish:type_name -> metasrv.peer.v1.PublishRequest
-	14, // 2: metasrv.peer.v1.Request.history:type_name -> metasrv.peer.v1.HistoryRequest
-	24, // 3: metasrv.peer.v1.Request.barrier:type_name -> metasrv.peer.v1.BarrierRequest
-	26, // 4: metasrv.peer.v1.Request.hashes:type_name -> metasrv.peer.v1.HashesRequest
-	21, // 5: metasrv.peer.v1.Request.join:type_name -> metasrv.peer.v1.JoinRequest
-	29, // 6: metasrv.peer.v1.Request.loads:type_name -> metasrv.peer.v1.LoadsRequest
-	40, // 7: metasrv.peer.v1.Request.audit:type_name -> metasrv.peer.v1.AuditRequest
-	11, // 8: metasrv.peer.v1.Request.transfer:type_name -> metasrv.peer.v1.TransferRequest
-	4,  // 9: metasrv.peer.v1.Request.caller:type_name -> metasrv.peer.v1.CallerRequest
-	7,  // 10: metasrv.peer.v1.Response.term:type_name -> metasrv.peer.v1.TermResponse
-	16, // 11: metasrv.peer.v1.Response.history:type_name -> metasrv.peer.v1.HistoryResponse
-	25, // 12: metasrv.peer.v1.Response.barrier:type_name -> metasrv.peer.v1.BarrierResponse
-	27, // 13: metasrv.peer.v1.Response.hashes:type_name -> metasrv.peer.v1.HashesResponse
-	23, // 14: metasrv.peer.v1.Response.join:type_name -> metasrv.peer.v1.JoinResponse
-	30, // 15: metasrv.peer.v1.Response.loads:type_name -> metasrv.peer.v1.LoadsResponse
-	12, // 16: metasrv.peer.v1.Response.transfer:type_name -> metasrv.peer.v1.TransferResponse
-	5,  // 17: metasrv.peer.v1.Response.caller:type_name -> metasrv.peer.v1.CallerResponse
-	8,  // 18: metasrv.peer.v1.TermResponse.report:type_name -> metasrv.peer.v1.MemberReport
-	41, // 19: metasrv.peer.v1.MemberReport.problems:type_name -> metasrv.v1.Problem
-	42, // 20: metasrv.peer.v1.MemberReport.security:type_name -> metasrv.v1.SecuritySettings
-	10, // 21: metasrv.peer.v1.MemberReport.expiries:type_name -> metasrv.peer.v1.Expiry
-	41, // 22: metasrv.peer.v1.MemberReport.notices:type_name -> metasrv.v1.Problem
-	9,  // 23: metasrv.peer.v1.MemberReport.foreign_nodes:type_name -> metasrv.peer.v1.ForeignNode
-	43, // 24: metasrv.peer.v1.Expiry.role:type_name -> metasrv.v1.Role
-	44, // 25: metasrv.peer.v1.PublishRequest.member:type_name -> metasrv.storage.v1.MemberRecord
-	15, // 26: metasrv.peer.v1.HistoryRequest.process:type_name -> metasrv.peer.v1.Process
-	20, // 27: metasrv.peer.v1.HistoryResponse.members:type_name -> metasrv.peer.v1.HistoryMember
-	19, // 28: metasrv.peer.v1.HistoryResponse.committed:type_name -> metasrv.peer.v1.LogPosition
-	17, // 29: metasrv.peer.v1.HistoryResponse.empty:type_name -> metasrv.peer.v1.EmptyMember
-	18, // 30: metasrv.peer.v1.HistoryResponse.initial_members:type_name -> metasrv.peer.v1.InitialMember
-	22, // 31: metasrv.peer.v1.JoinRequest.auto:type_name -> metasrv.peer.v1.AutoJoin
-	0,  // 32: metasrv.peer.v1.JoinResponse.standing:type_name -> metasrv.peer.v1.Standing
-	28, // 33: metasrv.peer.v1.HashesResponse.hashes:type_name -> metasrv.peer.v1.StateHash
-	38, // 34: metasrv.peer.v1.LoadsRequest.copy_after:type_name -> metasrv.peer.v1.LoadKey
-	31, // 35: metasrv.peer.v1.LoadsResponse.records:type_name -> metasrv.peer.v1.LoadRecord
-	39, // 36: metasrv.peer.v1.LoadsResponse.histories:type_name -> metasrv.peer.v1.LoadHistory
-	33, // 37: metasrv.peer.v1.LoadRecord.minute:type_name -> metasrv.peer.v1.MinuteLoads
-	34, // 38: metasrv.peer.v1.LoadRecord.tables:type_name -> metasrv.peer.v1.TableLoads
-	37, // 39: metasrv.peer.v1.LoadRecord.window_end:type_name -> metasrv.peer.v1.WindowEnd
-	32, // 40: metasrv.peer.v1.LoadRecord.replaced:type_name -> metasrv.peer.v1.ReplacedRegions
-	36, // 41: metasrv.peer.v1.ReplacedRegions.origins:type_name -> metasrv.peer.v1.RegionOrigin
-	35, // 42: metasrv.peer.v1.TableLoads.sparse_tables:type_name -> metasrv.peer.v1.SparseTableLoads
-	36, // 43: metasrv.peer.v1.SparseTableLoads.origins:type_name -> metasrv.peer.v1.RegionOrigin
-	1,  // 44: metasrv.peer.v1.LoadKey.kind:type_name -> metasrv.peer.v1.LoadKind
-	38, // 45: metasrv.peer.v1.LoadHistory.key:type_name -> metasrv.peer.v1.LoadKey
-	45, // 46: metasrv.peer.v1.AuditRequest.record:type_name -> metasrv.storage.v1.RecordCalls
-	47, // [47:47] is the sub-list for method output_type
-	47, // [47:47] is the sub-list for method input_type
-	47, // [47:47] is the sub-list for extension type_name
-	47, // [47:47] is the sub-list for extension extendee
-	0,  // [0:47] is the sub-list for field type_name
+	7,  // 0: metasrv.peer.v1.Request.term:type_name -> metasrv.peer.v1.TermRequest
+	15, // 1: metasrv.peer.v1.Request.publish:type_name -> metasrv.peer.v1.PublishRequest
+	16, // 2: metasrv.peer.v1.Request.history:type_name -> metasrv.peer.v1.HistoryRequest
+	26, // 3: metasrv.peer.v1.Request.barrier:type_name -> metasrv.peer.v1.BarrierRequest
+	28, // 4: metasrv.peer.v1.Request.hashes:type_name -> metasrv.peer.v1.HashesRequest
+	23, // 5: metasrv.peer.v1.Request.join:type_name -> metasrv.peer.v1.JoinRequest
+	31, // 6: metasrv.peer.v1.Request.loads:type_name -> metasrv.peer.v1.LoadsRequest
+	42, // 7: metasrv.peer.v1.Request.audit:type_name -> metasrv.peer.v1.AuditRequest
+	13, // 8: metasrv.peer.v1.Request.transfer:type_name -> metasrv.peer.v1.TransferRequest
+	5,  // 9: metasrv.peer.v1.Request.caller:type_name -> metasrv.peer.v1.CallerRequest
+	8,  // 10: metasrv.peer.v1.Response.term:type_name -> metasrv.peer.v1.TermResponse
+	18, // 11: metasrv.peer.v1.Response.history:type_name -> metasrv.peer.v1.HistoryResponse
+	27, // 12: metasrv.peer.v1.Response.barrier:type_name -> metasrv.peer.v1.BarrierResponse
+	29, // 13: metasrv.peer.v1.Response.hashes:type_name -> metasrv.peer.v1.HashesResponse
+	25, // 14: metasrv.peer.v1.Response.join:type_name -> metasrv.peer.v1.JoinResponse
+	32, // 15: metasrv.peer.v1.Response.loads:type_name -> metasrv.peer.v1.LoadsResponse
+	14, // 16: metasrv.peer.v1.Response.transfer:type_name -> metasrv.peer.v1.TransferResponse
+	6,  // 17: metasrv.peer.v1.Response.caller:type_name -> metasrv.peer.v1.CallerResponse
+	9,  // 18: metasrv.peer.v1.TermResponse.report:type_name -> metasrv.peer.v1.MemberReport
+	43, // 19: metasrv.peer.v1.MemberReport.problems:type_name -> metasrv.v1.Problem
+	44, // 20: metasrv.peer.v1.MemberReport.security:type_name -> metasrv.v1.SecuritySettings
+	12, // 21: metasrv.peer.v1.MemberReport.expiries:type_name -> metasrv.peer.v1.Expiry
+	43, // 22: metasrv.peer.v1.MemberReport.notices:type_name -> metasrv.v1.Problem
+	11, // 23: metasrv.peer.v1.MemberReport.foreign_nodes:type_name -> metasrv.peer.v1.ForeignNode
+	10, // 24: metasrv.peer.v1.MemberReport.links:type_name -> metasrv.peer.v1.Link
+	0,  // 25: metasrv.peer.v1.Link.state:type_name -> metasrv.peer.v1.LinkState
+	45, // 26: metasrv.peer.v1.Expiry.role:type_name -> metasrv.v1.Role
+	46, // 27: metasrv.peer.v1.PublishRequest.member:type_name -> metasrv.storage.v1.MemberRecord
+	17, // 28: metasrv.peer.v1.HistoryRequest.process:type_name -> metasrv.peer.v1.Process
+	22, // 29: metasrv.peer.v1.HistoryResponse.members:type_name -> metasrv.peer.v1.HistoryMember
+	21, // 30: metasrv.peer.v1.HistoryResponse.committed:type_name -> metasrv.peer.v1.LogPosition
+	19, // 31: metasrv.peer.v1.HistoryResponse.empty:type_name -> metasrv.peer.v1.EmptyMember
+	20, // 32: metasrv.peer.v1.HistoryResponse.initial_members:type_name -> metasrv.peer.v1.InitialMember
+	24, // 33: metasrv.peer.v1.JoinRequest.auto:type_name -> metasrv.peer.v1.AutoJoin
+	1,  // 34: metasrv.peer.v1.JoinResponse.standing:type_name -> metasrv.peer.v1.Standing
+	30, // 35: metasrv.peer.v1.HashesResponse.hashes:type_name -> metasrv.peer.v1.StateHash
+	40, // 36: metasrv.peer.v1.LoadsRequest.copy_after:type_name -> metasrv.peer.v1.LoadKey
+	33, // 37: metasrv.peer.v1.LoadsResponse.records:type_name -> metasrv.peer.v1.LoadRecord
+	41, // 38: metasrv.peer.v1.LoadsResponse.histories:type_name -> metasrv.peer.v1.LoadHistory
+	35, // 39: metasrv.peer.v1.LoadRecord.minute:type_name -> metasrv.peer.v1.MinuteLoads
+	36, // 40: metasrv.peer.v1.LoadRecord.tables:type_name -> metasrv.peer.v1.TableLoads
+	39, // 41: metasrv.peer.v1.LoadRecord.window_end:type_name -> metasrv.peer.v1.WindowEnd
+	34, // 42: metasrv.peer.v1.LoadRecord.replaced:type_name -> metasrv.peer.v1.ReplacedRegions
+	38, // 43: metasrv.peer.v1.ReplacedRegions.origins:type_name -> metasrv.peer.v1.RegionOrigin
+	37, // 44: metasrv.peer.v1.TableLoads.sparse_tables:type_name -> metasrv.peer.v1.SparseTableLoads
+	38, // 45: metasrv.peer.v1.SparseTableLoads.origins:type_name -> metasrv.peer.v1.RegionOrigin
+	2,  // 46: metasrv.peer.v1.LoadKey.kind:type_name -> metasrv.peer.v1.LoadKind
+	40, // 47: metasrv.peer.v1.LoadHistory.key:type_name -> metasrv.peer.v1.LoadKey
+	47, // 48: metasrv.peer.v1.AuditRequest.record:type_name -> metasrv.storage.v1.RecordCalls
+	49, // [49:49] is the sub-list for method output_type
+	49, // [49:49] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_peer_v1_peer_proto_init() }
@@ -3506,7 +3647,7 @@ func file_metasrv_peer_v1_peer_proto_init() {
 		(*Request_Transfer)(nil),
 		(*Request_Caller)(nil),
 	}
-	file_metasrv_peer_v1_peer_proto_msgTypes[29].OneofWrappers = []any{
+	file_metasrv_peer_v1_peer_proto_msgTypes[30].OneofWrappers = []any{
 		(*LoadRecord_Minute)(nil),
 		(*LoadRecord_Tables)(nil),
 		(*LoadRecord_WindowEnd)(nil),
@@ -3517,8 +3658,8 @@ func file_metasrv_peer_v1_peer_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_peer_v1_peer_proto_rawDesc), len(file_metasrv_peer_v1_peer_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   39,
+			NumEnums:      3,
+			NumMessages:   40,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
