@@ -7,7 +7,7 @@ import (
 
 const (
 	minCooldown, maxCooldown = 5 * time.Minute, 6 * time.Hour
-	// cooldownGrowth is the factor between consecutive cooldowns for a slow disk.
+	// cooldownGrowth is the factor between consecutive cooldowns for a slow disk or bad links.
 	cooldownGrowth = 3
 )
 

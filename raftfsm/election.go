@@ -30,6 +30,7 @@ type electionManager struct {
 	disk     *disk.Space
 	self     *localMember
 	group    *raftGroup
+	links    *linkMonitor
 	steering *leaderSteering
 	backoff  *electionBackoff
 }
@@ -53,11 +54,19 @@ func (el *electionManager) minTimeout(c raft.ReloadableConfig) time.Duration {
 	return el.timing.Election + c.HeartbeatTimeout - el.timing.Heartbeat
 }
 
-// runTimeoutResetLoop lets the backoff decay, and removes the extra time for slow votes whenever
-// there is a leader. It runs until ctx is done.
+// roundTrip returns the longest round trip that this member's timeouts must cover: to a majority,
+// or to the metasrv leader.
+func (el *electionManager) roundTrip() time.Duration {
+	_, leader := el.group.raft.LeaderWithID()
+	return max(el.links.positionOf(el.id).Majority, el.links.roundTripTo(leader))
+}
+
+// runTimeoutResetLoop lets the backoff decay, adapts the timeouts to the round trip, and removes
+// the extra time for slow votes whenever there is a leader. It runs until ctx is done.
 func (el *electionManager) runTimeoutResetLoop(ctx context.Context) {
 	for ctx.Err() == nil {
 		el.backoff.decay()
+		el.backoff.setRoundTrip(el.roundTrip())
 		now := el.group.raft.ReloadableConfig()
 		if _, leader := el.group.raft.LeaderWithID(); leader != "" && now.ElectionTimeout != el.minTimeout(now) {
 			el.group.reloadConfig(func(c *raft.ReloadableConfig) { c.ElectionTimeout = el.minTimeout(*c) })

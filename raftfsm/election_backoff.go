@@ -19,6 +19,9 @@ import (
 //
 // Each case needs a member that was slow but alive. So kills, transfers and a lost majority don't
 // count. election_fast.go always uses the configured timeout.
+//
+// The default timeout lets TCP retransmit one heartbeat between near members. Between far ones,
+// both the heartbeat and its retransmission take longer, so the timeout grows with the round trip.
 
 const (
 	// toleratedFalseTimeouts don't change the election timeout. Each further one doubles it, up to
@@ -31,6 +34,9 @@ const (
 	backoffDecayInterval = time.Minute
 	// falseTimeoutWindow is how long after the loss of a leader that loss can turn out to be false.
 	falseTimeoutWindow = 10 * time.Second
+	// roundTripsPerTimeout is the number of round trips that are added to the default timeout, in
+	// steps of distanceTimeStep.
+	roundTripsPerTimeout, distanceTimeStep = 5, 100 * time.Millisecond
 )
 
 // electionBackoff lengthens raft's timeouts while elections keep failing.
@@ -50,6 +56,8 @@ type electionBackoff struct {
 	// falseTimeouts was last raised or lowered at changedAt.
 	falseTimeouts int
 	changedAt     time.Time
+	// distanceTime is the time that far members need beyond the default timeout.
+	distanceTime time.Duration
 }
 
 // observeRaft subscribes to leader changes and to the responses to pre-votes.
@@ -112,23 +120,50 @@ func (b *electionBackoff) decay() {
 func (b *electionBackoff) setFalseTimeoutsLocked(count int) {
 	before := b.timeoutLocked()
 	b.falseTimeouts, b.changedAt = count, time.Now()
-	timeout := b.timeoutLocked()
-	if timeout == before {
-		return
-	}
-	added := timeout - b.timing.Election
-	switch err := b.group.setTimeouts(b.timing.Heartbeat+added, timeout, b.timing.LeaderLease+added); {
-	case err != nil:
-		b.log.Warn("the election timeout can't be changed", "error", err)
+	switch timeout := b.applyLocked(before); {
 	case timeout > before:
 		b.log.Warn("elections keep failing because members respond late, so this member raises its election timeout. Check their processors and network",
 			"election_timeout", timeout, "configured", b.timing.Election)
-	default:
+	case timeout < before:
 		b.log.Info("elections have stopped failing, so this member lowers its election timeout", "election_timeout", timeout, "configured", b.timing.Election)
 	}
 }
 
+// setRoundTrip adapts the timeouts to the round trip between the members.
+func (b *electionBackoff) setRoundTrip(roundTrip time.Duration) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	needed := roundTripsPerTimeout * roundTrip
+	if (needed - b.distanceTime).Abs() < distanceTimeStep*3/4 {
+		return
+	}
+	before := b.timeoutLocked()
+	b.distanceTime = needed.Round(distanceTimeStep)
+	if timeout := b.applyLocked(before); timeout != before {
+		b.log.Info("this member adapts its election timeout to the round trip between the members", "election_timeout", timeout, "round_trip", roundTrip)
+	}
+}
+
+// applyLocked gives raft the current timeouts, if they differ from before. It returns the election
+// timeout that is in effect.
+func (b *electionBackoff) applyLocked(before time.Duration) time.Duration {
+	timeout := b.timeoutLocked()
+	if timeout == before {
+		return before
+	}
+	added := timeout - b.timing.Election
+	if err := b.group.setTimeouts(b.timing.Heartbeat+added, timeout, b.timing.LeaderLease+added); err != nil {
+		b.log.Warn("the election timeout can't be changed", "error", err)
+		return before
+	}
+	return timeout
+}
+
 func (b *electionBackoff) timeoutLocked() time.Duration {
 	doublings := max(0, b.falseTimeouts-toleratedFalseTimeouts)
-	return min(b.timing.Election<<doublings, b.timing.Election+maxElectionBackoff)
+	timeout := b.timing.Election << doublings
+	if b.distanceTime > 0 {
+		timeout = max(timeout, DefaultTiming().Election+b.distanceTime)
+	}
+	return min(timeout, b.timing.Election+maxElectionBackoff)
 }

@@ -9,22 +9,12 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/memnet"
 )
 
-// eachLink calls f for both directions of all links of member i.
-func (c *cluster) eachLink(i int, f func(from, to string)) {
-	for j, other := range c.servers {
-		if j != i {
-			f(c.servers[i].RaftAddr, other.RaftAddr)
-			f(other.RaftAddr, c.servers[i].RaftAddr)
-		}
-	}
-}
-
 // starve silences one member after the other for 0.4 s to 1 s, during d.
 func (c *cluster) starve(d time.Duration) {
 	for round, began := 0, time.Now(); time.Since(began) < d; round++ {
-		c.eachLink(round%len(c.servers), c.net.Hold)
+		c.eachLink([]int{round%len(c.servers)}, c.net.Hold)
 		time.Sleep(time.Duration(4+round%7) * 100 * time.Millisecond)
-		c.eachLink(round%len(c.servers), c.net.Release)
+		c.eachLink([]int{round%len(c.servers)}, c.net.Release)
 		time.Sleep(300 * time.Millisecond)
 	}
 }
@@ -89,7 +79,7 @@ func TestMembersThatRespondLateElect(t *testing.T) {
 		c := newCluster(t, 3)
 		c.leader()
 		for i := range c.servers {
-			c.eachLink(i, func(from, to string) { c.net.Delay(from, to, 400*time.Millisecond) })
+			c.eachLink([]int{i}, func(from, to string) { c.net.Delay(from, to, 400*time.Millisecond) })
 		}
 		time.Sleep(30 * time.Second)
 		_, leader := c.leader()

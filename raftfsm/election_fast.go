@@ -38,11 +38,25 @@ func (el *electionManager) campaignOnLeaderExit(ctx context.Context) {
 			continue
 		}
 		el.log.Info("the process of the metasrv leader has ended, so this member starts an election", "leader", string(id), "raft_addr", string(addr))
-		err := el.group.trans.TimeoutNow(raft.ServerID(el.id), raft.ServerAddress(el.self.raftAddr()),
-			&raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raftProtocolVersion}}, &raft.TimeoutNowResponse{})
-		if err != nil {
-			el.log.Warn("this member could not start an election at once", "error", err)
-		}
+		el.campaign()
+	}
+}
+
+// campaignInTerm starts an election for a metasrv leader that has stepped down, unless its term is
+// over.
+func (el *electionManager) campaignInTerm(term uint64) {
+	if term == 0 || term != el.group.raft.CurrentTerm() || el.group.raft.State() != raft.Follower || el.disk.CheckWritable() != nil {
+		return
+	}
+	el.log.Info("the metasrv leader has stepped down, so this member starts an election", "term", term)
+	el.campaign()
+}
+
+func (el *electionManager) campaign() {
+	err := el.group.trans.TimeoutNow(raft.ServerID(el.id), raft.ServerAddress(el.self.raftAddr()),
+		&raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raftProtocolVersion}}, &raft.TimeoutNowResponse{})
+	if err != nil {
+		el.log.Warn("this member could not start an election at once", "error", err)
 	}
 }
 
@@ -82,7 +96,7 @@ func (el *electionManager) campaignRank(leader raft.ServerID) int {
 // refusesConnections reports whether dialling addr fails with ECONNREFUSED, which means that no
 // process listens there. A timeout doesn't count.
 func (el *electionManager) refusesConnections(ctx context.Context, addr raft.ServerAddress) bool {
-	ctx, cancel := context.WithTimeout(ctx, el.timing.Heartbeat/4)
+	ctx, cancel := context.WithTimeout(ctx, el.timing.Heartbeat/4+el.roundTrip())
 	defer cancel()
 	conn, err := el.network.Dial(ctx, string(addr))
 	if err == nil {

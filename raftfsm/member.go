@@ -43,6 +43,9 @@ type Member struct {
 	// SlowWrites is the member's write latency if its disk is much slower than the other members'
 	// disks, or else 0. It is only set on the metasrv leader.
 	SlowWrites time.Duration
+	// Links is what the member has measured of its links to the other members. It is empty if the
+	// member is unresponsive or runs an earlier release. It must not be modified.
+	Links []*peerpb.Link
 }
 
 // publishOwnRecord keeps this member's addresses and version up to date in the replicated state.

@@ -74,6 +74,11 @@ func (mm *memberMonitor) reportOf(id raft.ServerID) memberReport {
 	return memberReport{}
 }
 
+// mayHaveSpace is false if member id has reported that its disk is full.
+func (mm *memberMonitor) mayHaveSpace(id raft.ServerID) bool {
+	return mm.reportOf(id).diskLevel == disk.LevelOK
+}
+
 // run polls the other members while this member leads or there is no known leader. It runs until
 // ctx is done.
 func (mm *memberMonitor) run(ctx context.Context) {

@@ -39,6 +39,7 @@ type Node struct {
 	group     *raftGroup
 	peers     *peerClient
 	monitor   *memberMonitor
+	links     *linkMonitor
 	leader    *leaderState
 
 	// Components for writes, reads and consistency checks.
@@ -54,6 +55,7 @@ type Node struct {
 	// Components for elections, leadership transfers and leader-only work.
 	duties           *leaderDuties
 	steering         *leaderSteering
+	stepDown         *stepDownMonitor
 	elections        *electionManager
 	transfer         *leaderTransfer
 	fullDisk         *fullDiskHandler

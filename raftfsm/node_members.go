@@ -25,6 +25,7 @@ func (n *Node) Members() []Member {
 			Silent:   n.monitor.unresponsiveDuration(s.ID),
 			DiskFull: reported.diskLevel != disk.LevelOK, NotReady: reported.notReadyReason, Notices: reported.notices,
 			Report: reported.reportIfResponsive(), SlowWrites: n.steering.slowDiskLatency(s.ID),
+			Links: n.links.linksOf(string(s.ID)),
 		})
 	}
 	slices.SortFunc(members, func(a, b Member) int { return strings.Compare(a.Record.Id, b.Record.Id) })

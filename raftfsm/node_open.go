@@ -54,6 +54,7 @@ func (n *Node) open() error {
 	n.group.trans.Own, n.group.trans.Defers = n.self.raftAddr, n.steering.shouldDelayElection
 	n.group.trans.SetRPCValidator(n.commitGuard.checkLeaderLog)
 	n.group.trans.TimeoutNowLimit = n.cfg.Timing.Election / 2
+	n.group.trans.RoundTrip = n.links.roundTripTo
 	n.life.wg.Go(n.disconnectOnFailure)
 	// Buffer the channel, because raft blocks while it sends a leadership change.
 	notify := make(chan bool, 64)
@@ -85,6 +86,8 @@ func (n *Node) startLoops(notify <-chan bool) {
 	raftCallers.Go(func() { n.fullDisk.transferLeadershipWhenFull(ctx) })
 	raftCallers.Go(func() { n.fullDisk.stepDownOnRejectedWrite(ctx) })
 	others.Go(func() { n.monitor.run(ctx) })
+	others.Go(func() { n.links.run(ctx) })
+	others.Go(func() { n.stepDown.run(ctx) })
 	others.Go(func() { n.commitGuard.run(ctx) })
 	others.Go(func() { n.duplicates.run(ctx) })
 }

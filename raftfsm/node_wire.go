@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
@@ -39,6 +41,9 @@ func (n *Node) wireSharedComponents(listenAddr string) {
 	}
 	n.monitor = &memberMonitor{
 		id: cfg.MemberID, timing: timing, log: n.log, disk: n.storage.disk, group: n.group, peers: n.peers,
+	}
+	n.links = &linkMonitor{
+		id: cfg.MemberID, timing: timing, group: n.group, peers: n.peers, links: make(map[raft.ServerID]*peerLink),
 	}
 	n.leader = &leaderState{
 		id: cfg.MemberID, timing: timing, applied: applied, life: n.life, group: n.group, monitor: n.monitor,
@@ -77,18 +82,23 @@ func (n *Node) wireLeadership(opened time.Time) {
 	n.steering = &leaderSteering{
 		id: cfg.MemberID, timing: timing, extendReport: cfg.Report, log: n.log, writes: &n.storage.writes,
 		transferLeadership: n.TransferLeadership, life: n.life, group: n.group, monitor: n.monitor,
-		leader: n.leader, startedAt: opened,
+		links: n.links, leader: n.leader, startedAt: opened,
 	}
 	n.steering.priority.Store(*cfg.LeaderPriority)
 	n.transferWatchdog = newTransferWatchdog(timing.Election, n.leader.proposeEmptyEntry, n.life.fail)
 	backoff := &electionBackoff{id: cfg.MemberID, timing: timing, log: n.log, group: n.group}
 	n.elections = &electionManager{
 		id: cfg.MemberID, timing: timing, network: cfg.Network, log: n.log, disk: n.storage.disk, self: n.self,
-		group: n.group, steering: n.steering, backoff: backoff,
+		group: n.group, links: n.links, steering: n.steering, backoff: backoff,
+	}
+	n.stepDown = &stepDownMonitor{
+		id: cfg.MemberID, log: n.log, group: n.group, links: n.links, monitor: n.monitor, steering: n.steering,
+		backoff: backoff,
 	}
 	n.transfer = &leaderTransfer{
 		id: cfg.MemberID, timing: timing, log: n.log, applied: applied, writes: &n.storage.writes, life: n.life,
-		group: n.group, peers: n.peers, monitor: n.monitor, leader: n.leader, steering: n.steering, backoff: backoff,
+		group: n.group, peers: n.peers, monitor: n.monitor, links: n.links, leader: n.leader, steering: n.steering,
+		backoff: backoff,
 	}
 	n.fullDisk = &fullDiskHandler{
 		dataDir: cfg.DataDir, log: n.log, applied: applied, checkpoints: n.fsm.Checkpoints,

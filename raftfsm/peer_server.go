@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -47,6 +46,10 @@ func (n *Node) handlePeerRequest(ctx context.Context, request *peerpb.Request) *
 		if r.Term.GetReadiness() {
 			resp.Report = n.steering.ownReport()
 		}
+		if ping := r.Term.GetPing(); ping != nil {
+			resp.Ping = n.links.pingResponse()
+			n.elections.campaignInTerm(ping.GetCampaignTerm())
+		}
 		return &peerpb.Response{Term: resp}
 	case *peerpb.Request_Transfer:
 		return &peerpb.Response{Transfer: n.handleTransfer(ctx, r.Transfer)}
@@ -78,19 +81,11 @@ func (n *Node) handlePeerRequest(ctx context.Context, request *peerpb.Request) *
 // releases.
 const unknownRequestMessage = "this version of metasrv does not know the request"
 
-// loadHistoryTimeout is the timeout for copying the load history from another member. The response
-// is large and can take long on a slow link.
-const loadHistoryTimeout = 20 * time.Second
-
 // AskMember sends request to the member id, where Config.AnswerPeer handles it.
 func (n *Node) AskMember(ctx context.Context, id string, request *peerpb.Request) (*peerpb.Response, error) {
-	timeout := n.cfg.Timing.PeerTimeout
-	if request.GetLoads().GetCopyAfter() != nil {
-		timeout = max(timeout, loadHistoryTimeout) // safe to wait longer: the member has just responded
-	}
 	for _, s := range n.group.configuration().Servers {
 		if string(s.ID) == id && id != n.cfg.MemberID {
-			return n.peers.client.CallWithTimeout(ctx, timeout, string(s.Address), n.self.withRecipient(id, request))
+			return n.peers.client.Call(ctx, string(s.Address), n.self.withRecipient(id, request))
 		}
 	}
 	return nil, fmt.Errorf("this member knows no other member %q", id)

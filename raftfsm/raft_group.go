@@ -103,6 +103,14 @@ func (rg *raftGroup) voters() []raft.Server {
 	return voters
 }
 
+// voterIDs returns the ids of the members that vote.
+func (rg *raftGroup) voterIDs() (ids []string) {
+	for _, s := range rg.voters() {
+		ids = append(ids, string(s.ID))
+	}
+	return ids
+}
+
 // dialPeer opens a connection for requests that are not raft messages.
 func (rg *raftGroup) dialPeer(ctx context.Context, addr string) (net.Conn, error) {
 	return rg.mux.DialPeer(ctx, addr)

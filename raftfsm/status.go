@@ -81,9 +81,14 @@ type Status struct {
 	// LastContact is the time of the last message from the metasrv leader. It is zero on the
 	// metasrv leader itself.
 	LastContact time.Time
-	// ElectionTimeout is Timing.Election, or longer while elections keep failing.
+	// ElectionTimeout is Timing.Election, or longer if the members are far apart, and while
+	// elections keep failing.
 	ElectionTimeout time.Duration
 }
+
+// StalledVoters returns the ids of the voters that this member's log entries don't reach, if that
+// keeps it from committing. It returns nil on a follower.
+func (n *Node) StalledVoters() []string { return n.stepDown.stalledVoters() }
 
 // FullVoters returns the ids of the voters with full disks if DiskFull is about the quorum. It
 // returns nil if DiskFull is nil, or is about the disk of this member.

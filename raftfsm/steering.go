@@ -12,11 +12,13 @@ import (
 
 	"github.com/metasrv/metasrv/internal/sleep"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
+	"github.com/metasrv/metasrv/raftfsm/internal/mesh"
 )
 
 // Raft keeps any leader that reaches a quorum. But a slow disk on the leader delays every commit,
-// and an operator may prefer certain members. So the metasrv leader compares itself with the other
-// members every second, and hands over to a clearly better one.
+// a broken link costs a member and its zone, and an operator may prefer certain members. So the
+// metasrv leader compares itself with the other members every second, and hands over to a clearly
+// better one.
 //
 // Three rules prevent flapping. A disk only counts as slow relative to much faster disks. A
 // successor must have been eligible for some time. A member that has handed over for being slow is
@@ -31,6 +33,9 @@ const (
 	leaderSteeringInterval = time.Second
 	// minSlowDiskDuration is how long high write latency must persist before a disk counts as slow.
 	minSlowDiskDuration = 3 * time.Second
+	// minBrokenLinkDuration is how long another member must reach more voters than the leader. When
+	// a member fails or returns, the others notice that at slightly different times.
+	minBrokenLinkDuration = 3 * time.Second
 	// successorStabilizationTime is how long a member with a higher priority must stay healthy in
 	// this term before the leader hands over to it. A leader with priority 0 waits only
 	// zeroPriorityStabilizationTime.
@@ -41,10 +46,11 @@ const (
 	// slowDiskProbeInterval is how often the leader proposes an empty entry to measure a slow disk
 	// again.
 	slowDiskProbeInterval = 10 * time.Second
-	// zeroPriorityElectionDelayFactor is how long a member with priority 0 waits before it
-	// campaigns, in multiples of Timing.Heartbeat. Other followers wait at most three times
-	// Timing.Heartbeat, so they campaign first.
-	zeroPriorityElectionDelayFactor = 6
+	// electionDelayFactor is how long a member that should not lead waits before it campaigns, in
+	// heartbeat timeouts. Other followers wait for at most three, so they campaign first.
+	electionDelayFactor = 6
+	// standBackTime is how long a member that has stepped down lets the others campaign first.
+	standBackTime = time.Minute
 )
 
 // leaderCandidate is the metasrv leader's view of a member as a possible leader.
@@ -54,13 +60,18 @@ type leaderCandidate struct {
 	priority       uint32
 	writeLatencies writeLatencies
 	// eligible is true if the member can take over: it is a responsive and ready voter, has spare
-	// disk space, and is reachable by datanodes and frontends.
+	// disk space, is reachable by datanodes and frontends, and its links are as good as the
+	// leader's.
 	eligible bool
+	// reachesMore is true if the member reaches more voters than the leader does.
+	reachesMore bool
+	// distance is how far the member is from a majority.
+	distance time.Duration
 	// yielded is true if the member recently gave up the leadership for being slow or unreachable.
 	yielded bool
-	// eligibleSince is when the member became eligible, and slowSince is when its disk became slow.
-	// Each is zero while its condition is false.
-	eligibleSince, slowSince time.Time
+	// eligibleSince is when the member became eligible, slowSince is when its disk became slow, and
+	// reachesMoreSince is when reachesMore became true. Each is zero while its condition is false.
+	eligibleSince, slowSince, reachesMoreSince time.Time
 }
 
 func hasLasted(since, now time.Time, minimum time.Duration) bool {
@@ -94,6 +105,7 @@ func (all leaderCandidates) updateHealth(previous leaderCandidates, now time.Tim
 		}
 		others, majority := all.voterLatenciesExcept(c.id)
 		c.eligibleSince = since(c.eligible, was.eligibleSince)
+		c.reachesMoreSince = since(c.reachesMore, was.reachesMoreSince)
 		c.slowSince = since(len(c.writeLatencies) >= writeLatencySampleCount && isLatencyOutlier(slices.Min(c.writeLatencies), others, majority), was.slowSince)
 		suspect = suspect || len(c.writeLatencies) > 0 && !c.hasSlowDisk(now) && isLatencyOutlier(c.writeLatencies[len(c.writeLatencies)-1], others, majority)
 	}
@@ -122,8 +134,11 @@ func (all leaderCandidates) betterLeader(now time.Time) (id, why string) {
 	for i := 1; i < len(all); i++ {
 		c, fastDisk := &all[i], all[i].slowSince.IsZero()
 		switch {
-		case !c.eligible || c.priority == 0:
+		case !c.eligible:
 		case best != nil && !c.isBetterThan(best):
+		case hasLasted(c.reachesMoreSince, now, minBrokenLinkDuration):
+			best, why = c, "a link is broken, and another member reaches more members"
+		case c.priority == 0:
 		case own.priority == 0 && hasLasted(c.eligibleSince, now, zeroPriorityStabilizationTime):
 			best, why = c, "its leader priority is 0"
 		case own.hasSlowDisk(now) && fastDisk && !c.yielded:
@@ -138,18 +153,30 @@ func (all leaderCandidates) betterLeader(now time.Time) (id, why string) {
 	return best.id, why
 }
 
+// isLeaderImpaired reports whether the metasrv leader has a slow disk or a broken link.
+func (all leaderCandidates) isLeaderImpaired(now time.Time) bool {
+	return all[0].hasSlowDisk(now) || slices.ContainsFunc(all, func(c leaderCandidate) bool { return c.reachesMore })
+}
+
 // isBetterThan reports whether c is a better successor than other.
 func (c *leaderCandidate) isBetterThan(other *leaderCandidate) bool {
+	if c.reachesMore != other.reachesMore {
+		return c.reachesMore
+	}
 	if fastDisk := c.slowSince.IsZero(); fastDisk != other.slowSince.IsZero() {
 		return fastDisk
 	}
 	if c.yielded != other.yielded {
 		return other.yielded
 	}
-	return c.priority > other.priority
+	if c.priority != other.priority {
+		return c.priority > other.priority
+	}
+	return c.distance < other.distance
 }
 
-// leaderSteering moves the leadership to a member with a faster disk or a higher priority.
+// leaderSteering moves the leadership to a member with better links, a faster disk or a higher
+// priority.
 type leaderSteering struct {
 	id                 string
 	timing             Timing
@@ -160,6 +187,7 @@ type leaderSteering struct {
 	life               *lifecycle
 	group              *raftGroup
 	monitor            *memberMonitor
+	links              *linkMonitor
 	leader             *leaderState
 
 	// startedAt is when the member started.
@@ -167,6 +195,8 @@ type leaderSteering struct {
 	// priority is the current value of Config.LeaderPriority.
 	priority atomic.Uint32
 	cooldown leadershipCooldown
+	// steppedDownAt is when standBack was last called, or nil.
+	steppedDownAt atomic.Pointer[time.Time]
 	// lastCandidates is the result of the last evaluation. It is nil unless this member leads.
 	lastCandidates atomic.Pointer[leaderCandidates]
 }
@@ -183,7 +213,7 @@ func (sr *leaderSteering) run(ctx context.Context) {
 		all = evaluated
 		sr.lastCandidates.Store(&evaluated)
 		if id, why := all.betterLeader(now); id != "" {
-			sr.yieldLeadershipTo(ctx, id, why, all[0].hasSlowDisk(now))
+			sr.yieldLeadershipTo(ctx, id, why, all.isLeaderImpaired(now))
 			continue
 		}
 		// Probe slow or suspect disks with an empty entry, because an idle cluster produces no new
@@ -195,10 +225,10 @@ func (sr *leaderSteering) run(ctx context.Context) {
 	}
 }
 
-// yieldLeadershipTo hands the leadership over to member id. If slowDisk is set, this member is
+// yieldLeadershipTo hands the leadership over to member id. If impaired is set, this member is
 // avoided as leader for a while.
-func (sr *leaderSteering) yieldLeadershipTo(ctx context.Context, id, reason string, slowDisk bool) {
-	if slowDisk {
+func (sr *leaderSteering) yieldLeadershipTo(ctx context.Context, id, reason string, impaired bool) {
+	if impaired {
 		sr.cooldown.backOff(time.Now())
 	}
 	sr.log.Warn("this member hands the metasrv leadership over, because "+reason, "to", id)
@@ -214,6 +244,7 @@ func (sr *leaderSteering) yieldLeadershipTo(ctx context.Context, id, reason stri
 func (sr *leaderSteering) listCandidates() leaderCandidates {
 	all := leaderCandidates{candidateOf(sr.id, sr.ownReport())}
 	all[0].voter = true
+	own, voters := sr.links.positionOf(sr.id), len(sr.group.voters())
 	for _, s := range sr.group.configuration().Servers {
 		if string(s.ID) == sr.id {
 			continue
@@ -221,7 +252,10 @@ func (sr *leaderSteering) listCandidates() leaderCandidates {
 		r := sr.monitor.reportOf(s.ID)
 		c := candidateOf(string(s.ID), r.reportIfResponsive())
 		c.voter = isVoter(s)
-		c.eligible = c.voter && r.isReady() && r.hasSpareSpace && !r.report.GetUnreachable()
+		position := sr.links.positionOf(c.id)
+		c.eligible = c.voter && r.isReady() && r.hasSpareSpace && !r.report.GetUnreachable() && !position.IsWorseThan(own)
+		c.reachesMore = c.voter && position.ReachesMoreThan(own, voters)
+		c.distance = sr.links.distanceOf(s.ID)
 		all = append(all, c)
 	}
 	return all
@@ -244,7 +278,7 @@ func leaderPriorityOf(r *peerpb.MemberReport) uint32 {
 
 // ownReport returns this member's status report for the metasrv leader.
 func (sr *leaderSteering) ownReport() *peerpb.MemberReport {
-	r := &peerpb.MemberReport{LeaderPriority: sr.priority.Load()}
+	r := &peerpb.MemberReport{LeaderPriority: sr.priority.Load(), Links: sr.links.linksOf(sr.id)}
 	for _, took := range sr.writes.latest() {
 		r.WriteTimesUs = append(r.WriteTimesUs, uint64(took.Microseconds()))
 	}
@@ -274,18 +308,37 @@ func (sr *leaderSteering) slowDiskLatency(id raft.ServerID) time.Duration {
 // setPriority implements Node.SetLeaderPriority.
 func (sr *leaderSteering) setPriority(priority uint32) { sr.priority.Store(priority) }
 
-// shouldDelayElection reports whether this member must not start an election yet, because its
-// priority is 0.
+// standBack keeps the leadership from returning to this member, which is stepping down.
+func (sr *leaderSteering) standBack() {
+	now := time.Now()
+	sr.cooldown.backOff(now)
+	sr.steppedDownAt.Store(&now)
+}
+
+// shouldDelayElection reports whether this member must not start an election yet, because another
+// member would be a better leader.
 func (sr *leaderSteering) shouldDelayElection() bool {
-	if sr.priority.Load() != 0 {
-		return false
-	}
 	select {
 	case <-sr.life.started:
 	default:
+		return sr.priority.Load() == 0
+	}
+	if sr.priority.Load() != 0 && !sr.hasBadLinks() {
+		return false
+	}
+	leaderless := min(time.Since(sr.startedAt), time.Since(sr.group.raft.LastContact()))
+	return leaderless < electionDelayFactor*sr.group.raft.ReloadableConfig().HeartbeatTimeout
+}
+
+// hasBadLinks reports whether this member has lately stepped down, or whether it lacks the clean
+// links to a majority that another voter has.
+func (sr *leaderSteering) hasBadLinks() bool {
+	if at := sr.steppedDownAt.Load(); at != nil && time.Since(*at) < standBackTime {
 		return true
 	}
-	return min(time.Since(sr.startedAt), time.Since(sr.group.raft.LastContact())) < zeroPriorityElectionDelayFactor*sr.timing.Heartbeat
+	voters := sr.group.voterIDs()
+	isClean := func(id string) bool { return mesh.PositionOf(sr.links.linksOf(id), voters, sr.id).Clean }
+	return sr.links.positionOf(sr.id).Poor && slices.ContainsFunc(voters, isClean)
 }
 
 func (sr *leaderSteering) leaderPriority() uint32 { return sr.priority.Load() }

@@ -31,6 +31,7 @@ type leaderTransfer struct {
 	group    *raftGroup
 	peers    *peerClient
 	monitor  *memberMonitor
+	links    *linkMonitor
 	leader   *leaderState
 	steering *leaderSteering
 	backoff  *electionBackoff

@@ -42,7 +42,7 @@ func (lt *leaderTransfer) transferToBestVoter(ctx context.Context) error {
 	if others, _ := otherVotersForQuorum(voters, lt.id); len(others) == 0 {
 		return metasrv.ErrNotTransferred.With("member %s is the only voter, so nobody can take over the metasrv leadership", lt.id)
 	}
-	bounded, cancel := context.WithTimeout(ctx, lt.timing.PeerTimeout/4)
+	bounded, cancel := context.WithTimeout(ctx, lt.timing.PeerTimeout/4+connectRoundTrips*lt.links.positionOf(lt.id).Majority)
 	responses := lt.peers.fetchStatuses(bounded, voters, true)
 	cancel()
 	var failures []string
@@ -63,8 +63,9 @@ func (lt *leaderTransfer) transferToBestVoter(ctx context.Context) error {
 }
 
 // rankSuccessors returns the voters that can take over, best first: by fewest problems (see
-// successorPenalty), then highest priority, then longest reachable up to dnsCacheTTL, then highest
-// applied index. Voters whose disk is nearly full are only included if there is no alternative.
+// successorPenalty), then highest priority, then nearest to a majority, then longest reachable up
+// to dnsCacheTTL, then highest applied index. Voters whose disk is nearly full are only included if
+// there is no alternative.
 func (lt *leaderTransfer) rankSuccessors(voters []raft.Server, responses map[raft.ServerID]*peerpb.TermResponse) []raft.Server {
 	able := func(has func(*peerpb.TermResponse) bool) (able []raft.Server) {
 		for _, s := range voters {
@@ -80,10 +81,16 @@ func (lt *leaderTransfer) rankSuccessors(voters []raft.Server, responses map[raf
 	}
 	now := time.Now()
 	reachableFor := func(s raft.Server) time.Duration { return min(now.Sub(lt.group.trans.ReturnedAt(s.ID)), dnsCacheTTL) }
+	penalties, distances := map[raft.ServerID]int{}, map[raft.ServerID]time.Duration{}
+	for _, s := range chosen {
+		penalties[s.ID] = lt.successorPenalty(s.ID, responses[s.ID])
+		distances[s.ID] = lt.links.distanceOf(s.ID)
+	}
 	slices.SortStableFunc(chosen, func(a, b raft.Server) int {
 		x, y := responses[a.ID], responses[b.ID]
-		return cmp.Or(cmp.Compare(lt.successorPenalty(a.ID, x), lt.successorPenalty(b.ID, y)),
+		return cmp.Or(cmp.Compare(penalties[a.ID], penalties[b.ID]),
 			cmp.Compare(leaderPriorityOf(y.GetReport()), leaderPriorityOf(x.GetReport())),
+			cmp.Compare(distances[a.ID], distances[b.ID]),
 			cmp.Compare(reachableFor(b), reachableFor(a)), cmp.Compare(y.GetAppliedIndex(), x.GetAppliedIndex()))
 	})
 	return chosen
@@ -96,7 +103,8 @@ func (lt *leaderTransfer) successorPenalty(id raft.ServerID, resp *peerpb.TermRe
 	switch {
 	case r.GetUnreachable():
 		return 4
-	case max(p.Took, p.PendingFor()) > lt.timing.Election, resp.GetNotReady() != "":
+	case max(p.Took, p.PendingFor()) > lt.storeTimeLimit(id), resp.GetNotReady() != "",
+		lt.links.positionOf(string(id)).IsWorseThan(lt.links.positionOf(lt.id)):
 		return 3
 	case leaderPriorityOf(r) == 0:
 		return 2
@@ -104,6 +112,11 @@ func (lt *leaderTransfer) successorPenalty(id raft.ServerID, resp *peerpb.TermRe
 		return 1
 	}
 	return 0
+}
+
+// storeTimeLimit returns how long member id may need for an entry, if it is to win an election.
+func (lt *leaderTransfer) storeTimeLimit(id raft.ServerID) time.Duration {
+	return lt.timing.Election + lt.links.roundTripTo(id)
 }
 
 // transferWhenReady transfers the leadership to the given server once that server has caught up. It
@@ -126,7 +139,7 @@ func (lt *leaderTransfer) transferWhenReady(ctx context.Context, to raft.Server)
 // election.
 func (lt *leaderTransfer) awaitTargetCaughtUp(ctx context.Context, id raft.ServerID) error {
 	goal, before := lt.group.raft.LastIndex(), lt.group.trans.Progress(id).Sent
-	began, limit := time.Now(), lt.timing.Election
+	began, limit := time.Now(), lt.storeTimeLimit(id)
 	var proposed <-chan error
 	writable := lt.monitor.checkDiskSpaceForEntry() == nil
 	if writable {

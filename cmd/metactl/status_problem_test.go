@@ -19,6 +19,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/internal/health"
 	"github.com/metasrv/metasrv/internal/nodehealth"
+	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -99,6 +100,12 @@ func exampleProblems() map[string][]health.Problem {
 		"OpenFileLimitReached":   {health.OpenFileLimitReached("m1", 784, 1024)},
 		"ConnectionLimitReached": {health.ConnectionLimitReached("m1", 100)},
 		"ForwardingFails":        {health.ForwardingFails("m1", "m2", "10.0.0.2:3002", "connection refused")},
+		"LeaderStalled":          {health.LeaderStalled("m1", []string{"m2", "m3"})},
+		"MemberLinkFaulty": {
+			health.MemberLinkFaulty("m1", []string{"m2"}, peerpb.LinkState_LINK_STATE_DOWN),
+			health.MemberLinkFaulty("m1", []string{"m2", "m3"}, peerpb.LinkState_LINK_STATE_LOSSY),
+			health.MemberLinkFaulty("m1", []string{"m2"}, peerpb.LinkState_LINK_STATE_STALLED),
+		},
 		"DiskSlow":               {health.DiskSlow("m1", time.Second)},
 		"MembersOnLoopback":      {health.MembersOnLoopback([]string{"m1", "m2"}, "127.0.0.1:3002")},
 		"MembersMissing":         {health.MembersMissing(2, []string{"m2", "m3"}, true, false), health.MembersMissing(1, []string{"m2"}, false, true)},

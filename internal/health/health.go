@@ -145,6 +145,7 @@ func (c *Cluster) notReadyMemberProblems() (problems []Problem) {
 		switch s := m.Status; {
 		case s.GetWaitsFor() != "" && hasTLSProblem(s.GetProblems()), hasProblem(c.Leader.GetProblems(), KindPeerTLS, m.ID),
 			IsAuthMissing(c.Leader.GetProblems(), m.ID): // already reported as a TLS or auth problem
+		case hasProblem(c.Leader.GetProblems(), kindStalledLeader, m.ID): // already reported as a stall
 		case hasProblem(c.ReportedProblems(), kindNotJoined, m.ID): // already reported by its peers
 		case s.GetWaitsFor() != "":
 			problems = append(problems, MemberNotJoined(m.ID, JoinWaitOf(s)))

@@ -53,7 +53,8 @@ const tlsFailureTTL = 10 * time.Second
 
 const maxIdleConns = 2
 
-// NewClient returns a client that opens connections with dial. timeout limits each request.
+// NewClient returns a client that opens connections with dial. timeout limits the wait
+// for a response, and each pause within a response.
 func NewClient(dial func(ctx context.Context, addr string) (net.Conn, error), timeout time.Duration) *Client {
 	return &Client{dial: dial, timeout: timeout, idle: make(map[string][]net.Conn), tlsFailures: make(map[string]tlsFailure)}
 }
@@ -66,9 +67,7 @@ func (c *Client) Call(ctx context.Context, addr string, request *peerpb.Request)
 
 // CallWithTimeout is like Call, but uses the given timeout.
 func (c *Client) CallWithTimeout(ctx context.Context, timeout time.Duration, addr string, request *peerpb.Request) (*peerpb.Response, error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	response, err := c.send(ctx, addr, request)
+	response, err := c.send(ctx, timeout, addr, request)
 	switch {
 	case err != nil:
 	case response.Error == ErrNeedsTLS.Error():
@@ -100,27 +99,30 @@ func (c *Client) TLSError(addr string) error {
 
 // send sends request to addr and returns the response. It retries on a new connection if a pooled
 // one is broken, so requests must be idempotent.
-func (c *Client) send(ctx context.Context, addr string, request *peerpb.Request) (*peerpb.Response, error) {
+func (c *Client) send(ctx context.Context, timeout time.Duration, addr string, request *peerpb.Request) (*peerpb.Response, error) {
+	deadline := time.Now().Add(timeout)
 	if conn := c.takeIdleConn(addr); conn != nil {
-		if response, err := c.roundTrip(ctx, addr, conn, request); err == nil || ctx.Err() != nil {
+		response, err := c.roundTrip(ctx, addr, &patientConn{Conn: conn, deadline: deadline, timeout: timeout}, request)
+		if err == nil || ctx.Err() != nil || !time.Now().Before(deadline) {
 			return response, err
 		}
 	}
-	conn, err := c.dial(ctx, addr)
+	bounded, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	conn, err := c.dial(bounded, addr)
 	if err != nil {
 		return nil, err
 	}
-	return c.roundTrip(ctx, addr, conn, request)
+	return c.roundTrip(ctx, addr, &patientConn{Conn: conn, deadline: deadline, timeout: timeout}, request)
 }
 
-func (c *Client) roundTrip(ctx context.Context, addr string, conn net.Conn, request *peerpb.Request) (*peerpb.Response, error) {
-	deadline, _ := ctx.Deadline()
-	_ = conn.SetDeadline(deadline)
-	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
+func (c *Client) roundTrip(ctx context.Context, addr string, patient *patientConn, request *peerpb.Request) (*peerpb.Response, error) {
+	conn := patient.Conn
+	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	response := &peerpb.Response{}
-	err := (&messageWriter{}).write(conn, request)
+	err := (&messageWriter{}).write(patient, request)
 	if err == nil {
-		err = (&messageReader{r: bufio.NewReaderSize(conn, 16), limit: maxResponseBytes}).read(response)
+		err = (&messageReader{r: bufio.NewReaderSize(patient, 16), limit: maxResponseBytes}).read(response)
 	}
 	if !stop() || err != nil {
 		_ = conn.Close()

@@ -50,6 +50,7 @@ type Mux struct {
 	pendingHandshakes int
 	// connClosed is signalled when an outgoing connection or an incoming raft connection is closed.
 	connClosed chan struct{}
+	intake     intakeTracker
 }
 
 // HandshakeHooks holds the callbacks that create outgoing and validate incoming handshakes of raft
@@ -108,7 +109,7 @@ func (m *Mux) dispatch(conn net.Conn) {
 		// Track the connection so that the Mux can close it, because raft leaves accepted
 		// connections open when it stops.
 		select {
-		case m.raftConns <- &serverConn{Conn: &trackedConn{Conn: conn, mux: m}}:
+		case m.raftConns <- &serverConn{Conn: &trackedConn{Conn: conn, mux: m}, intake: &m.intake}:
 		case <-m.closed.Done():
 			m.closeConn(conn)
 		}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net"
 	"os"
+	"slices"
 	"time"
 )
 
@@ -27,7 +28,58 @@ const (
 	SnapshotInstallTimeout = time.Minute
 	// rpcInstallSnapshot is the first byte of raft's request to install a snapshot.
 	rpcInstallSnapshot = 2
+	// writeChunkBytes is how much must be written within one write timeout.
+	writeChunkBytes = 64 << 10
+	// The kernel accepts up to maxSendBufferBytes before they are sent. A response may be late by
+	// the time that they take at slowestLinkRate, in bytes per second.
+	maxSendBufferBytes, slowestLinkRate = 4 << 20, 128 << 10
 )
+
+// writeWithProgress writes p in chunks, each of which has the given timeout.
+func writeWithProgress(conn net.Conn, p []byte, timeout time.Duration) (written int, err error) {
+	for chunk := range slices.Chunk(p, writeChunkBytes) {
+		if err := conn.SetWriteDeadline(time.Now().Add(timeout)); err != nil {
+			return written, err
+		}
+		n, err := conn.Write(chunk)
+		written += n
+		if err != nil {
+			return written, err
+		}
+	}
+	return written, nil
+}
+
+// drainTime returns how long the end of a request may still be on its way after it was written.
+func drainTime(requestBytes int) time.Duration {
+	return time.Duration(min(requestBytes, maxSendBufferBytes)/slowestLinkRate) * time.Second
+}
+
+// patientConn carries one request of the peer protocol. Its deadline moves on while bytes flow.
+type patientConn struct {
+	net.Conn
+	deadline time.Time
+	timeout  time.Duration
+}
+
+// Write sends the request.
+func (c *patientConn) Write(p []byte) (int, error) {
+	c.deadline = c.deadline.Add(drainTime(len(p)))
+	if err := c.SetWriteDeadline(c.deadline); err != nil {
+		return 0, err
+	}
+	return c.Conn.Write(p)
+}
+
+// Read reads the next bytes of the response.
+func (c *patientConn) Read(p []byte) (int, error) {
+	if err := c.SetReadDeadline(c.deadline); err != nil {
+		return 0, err
+	}
+	n, err := c.Conn.Read(p)
+	c.deadline = time.Now().Add(c.timeout)
+	return n, err
+}
 
 // clientConn is the end of a raft connection that sends requests and reads responses.
 type clientConn struct {
@@ -35,33 +87,29 @@ type clientConn struct {
 	// responseTimeout is the timeout for reading the response. writeTimeout is the timeout for each
 	// write of the request.
 	responseTimeout, writeTimeout time.Duration
-	// firstWrite is set until the first part of a request is written.
-	firstWrite bool
+	// requestBytes is how much of the current request is written.
+	requestBytes int
 }
 
 // SetDeadline converts t into the timeout for reading the response. Raft calls it before each RPC.
 func (c *clientConn) SetDeadline(t time.Time) error {
-	c.responseTimeout, c.writeTimeout, c.firstWrite = time.Until(t), SendStallTimeout, true
+	c.responseTimeout, c.writeTimeout, c.requestBytes = time.Until(t), SendStallTimeout, 0
 	return nil
 }
 
 // Write sends a part of a request.
 func (c *clientConn) Write(p []byte) (int, error) {
-	if c.firstWrite && len(p) > 0 {
-		c.firstWrite = false
-		if p[0] == rpcInstallSnapshot {
-			c.responseTimeout, c.writeTimeout = c.responseTimeout+SnapshotInstallTimeout, c.writeTimeout+SnapshotInstallTimeout
-		}
+	if c.requestBytes == 0 && len(p) > 0 && p[0] == rpcInstallSnapshot {
+		c.responseTimeout += SnapshotInstallTimeout
+		c.writeTimeout += SnapshotInstallTimeout
 	}
-	if err := c.SetWriteDeadline(time.Now().Add(c.writeTimeout)); err != nil {
-		return 0, err
-	}
-	return c.Conn.Write(p)
+	c.requestBytes += len(p)
+	return writeWithProgress(c.Conn, p, c.writeTimeout)
 }
 
 // Read waits for the response.
 func (c *clientConn) Read(p []byte) (int, error) {
-	if err := c.SetReadDeadline(time.Now().Add(c.responseTimeout)); err != nil {
+	if err := c.SetReadDeadline(time.Now().Add(c.responseTimeout + drainTime(c.requestBytes))); err != nil {
 		return 0, err
 	}
 	return c.Conn.Read(p)
@@ -74,6 +122,7 @@ type serverConn struct {
 	// inRequest is set while a request is incomplete or has no response yet. hasDeadline is set
 	// while reads have a deadline.
 	inRequest, hasDeadline bool
+	intake                 *intakeTracker
 }
 
 // Read reads the next bytes of a request. It closes the connection if the sender stalls
@@ -89,17 +138,28 @@ func (c *serverConn) Read(p []byte) (int, error) {
 		}
 		c.hasDeadline = c.inRequest
 	}
+	c.intake.handled(c)
 	n, err := c.Conn.Read(p)
-	c.inRequest = c.inRequest || n > 0
+	if n > 0 {
+		c.intake.received(c, n, c.inRequest)
+		c.inRequest = true
+	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		_ = c.Close() // otherwise raft would keep reading
 	}
 	return n, err
 }
 
+// Close closes the connection, also within a request.
+func (c *serverConn) Close() error {
+	c.intake.handled(c)
+	return c.Conn.Close()
+}
+
 // Write sends a part of a response.
 func (c *serverConn) Write(p []byte) (int, error) {
 	c.inRequest = false
+	c.intake.handled(c)
 	if err := c.SetWriteDeadline(time.Now().Add(ReceiveStallTimeout)); err != nil {
 		return 0, err
 	}

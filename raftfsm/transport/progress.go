@@ -22,6 +22,10 @@ type Progress struct {
 	// Stored is the latest request that the follower has acknowledged. Took is its round-trip time.
 	Stored Message
 	Took   time.Duration
+	// unansweredSince is when the first request of unansweredTerm was sent that still lacks a
+	// response. Heartbeats don't count, and retries don't start the time again.
+	unansweredSince time.Time
+	unansweredTerm  uint64
 }
 
 // Message identifies one AppendEntries request. The zero value stands for a request without
@@ -69,11 +73,39 @@ func (p *progressTracker) end(id raft.ServerID, message Message, stored bool) {
 	p.members[id] = m
 }
 
+// expectResponse records that a request other than a heartbeat is being sent to member id in term.
+// Pass the request's error to the result.
+func (p *progressTracker) expectResponse(id raft.ServerID, term uint64) (done func(error)) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if m := p.members[id]; term > m.unansweredTerm || m.unansweredSince.IsZero() {
+		m.unansweredSince, m.unansweredTerm = time.Now(), term
+		p.members[id] = m
+	}
+	return func(err error) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if m := p.members[id]; err == nil && term == m.unansweredTerm {
+			m.unansweredSince = time.Time{}
+			p.members[id] = m
+		}
+	}
+}
+
 // progressOf returns the replication progress of member id.
 func (p *progressTracker) progressOf(id raft.ServerID) Progress {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.members[id]
+}
+
+// UnansweredFor returns how long the follower has responded to nothing but heartbeats in term,
+// although it was sent more.
+func (m Progress) UnansweredFor(term uint64) time.Duration {
+	if m.unansweredSince.IsZero() || m.unansweredTerm != term {
+		return 0
+	}
+	return time.Since(m.unansweredSince)
 }
 
 // PendingFor returns how long the latest request has been in flight, or 0 if it has completed.

@@ -48,6 +48,8 @@ type Transport struct {
 	onVote atomic.Pointer[func(time.Duration)]
 	// onPreVote is like onVote, for pre-votes.
 	onPreVote atomic.Pointer[func(raft.ServerID, time.Duration)]
+	// resignedTerm is the last term that was passed to Resign.
+	resignedTerm atomic.Uint64
 	// detachedCalls tracks the goroutines of requests that raft has abandoned.
 	detachedCalls sync.WaitGroup
 	// Locate, if set, maps addr from the raft configuration to the address at which to dial member
@@ -62,6 +64,8 @@ type Transport struct {
 	// TimeoutNowLimit is the timeout of the TimeoutNow RPC, the last step of a leadership transfer.
 	// Raft refuses all writes until that RPC returns.
 	TimeoutNowLimit time.Duration
+	// RoundTrip, if set, returns the usual round trip to member id. It extends TimeoutNowLimit.
+	RoundTrip func(id raft.ServerID) time.Duration
 	// BeforeTimeoutNow, if set, is called before each TimeoutNow RPC. Tests use it to delay a
 	// leadership transfer.
 	BeforeTimeoutNow func()
@@ -129,18 +133,24 @@ func (t *Transport) isPastTerm(term uint64) bool {
 // ErrDeposed is returned for an outgoing heartbeat after this member has lost the leadership.
 var ErrDeposed = errors.New("this member is not the metasrv leader")
 
+// Resign stops all replication and heartbeats of term. Raft has no call that makes a leader step
+// down, but it does so when its lease ends.
+func (t *Transport) Resign(term uint64) { t.resignedTerm.Store(term) }
+
 // AppendEntries sends entries or a heartbeat to another member.
 func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	// Drop the heartbeats of a deposed leader, because they make followers reject other candidates.
 	// Raft itself keeps sending them until its replication goroutine has finished.
-	if isHeartbeat(req) && !t.log.IsLeading() {
+	if isHeartbeat(req) && !t.log.IsLeading() || t.hasResigned(req.Term) {
 		return ErrDeposed
 	}
 	full := len(req.Entries) == MaxAppendEntries
 	truncateToMaxBytes(req)
 	message, stored := t.progress.begin(id, req), false
 	defer func() { t.progress.end(id, message, stored) }()
+	responded := func(error) {}
 	if !isHeartbeat(req) {
+		responded = t.progress.expectResponse(id, req.Term)
 		t.reachability.awaitReachable(id, req.Term)
 		if !t.isCurrentTerm(req.Term) {
 			return ErrTermOver
@@ -153,6 +163,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 	capCommitIndex(req)
 	began := time.Now()
 	err := t.NetworkTransport.AppendEntries(id, t.dialTarget(id, addr), req, resp)
+	responded(err)
 	t.reachability.record(id, err)
 	stored = err == nil && resp.Success
 	if err == nil && resp.Success && !isHeartbeat(req) {
@@ -163,6 +174,8 @@ func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 	}
 	return err
 }
+
+func (t *Transport) hasResigned(term uint64) bool { return term > 0 && term <= t.resignedTerm.Load() }
 
 // truncateToMaxBytes truncates req.Entries to MaxAppendBytes, keeping at least one entry. Raft
 // resumes after the last entry in req, so the rest follows in the next request.
@@ -182,7 +195,9 @@ func (t *Transport) InstallSnapshot(
 	id raft.ServerID, addr raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
 ) error {
 	held := t.log.Pins().BeginTransfer(id, req.LastLogIndex)
+	responded := t.progress.expectResponse(id, req.Term)
 	err := t.NetworkTransport.InstallSnapshot(id, t.dialTarget(id, addr), req, resp, t.pacer.throttleSnapshot(id, req.Term, data))
+	responded(err)
 	t.log.Pins().EndTransfer(id, held, err == nil && resp.Success)
 	return err
 }
@@ -250,13 +265,17 @@ func (t *Transport) TimeoutNow(id raft.ServerID, addr raft.ServerAddress, req *r
 	if t.BeforeTimeoutNow != nil {
 		t.BeforeTimeoutNow()
 	}
+	limit := t.TimeoutNowLimit
+	if t.RoundTrip != nil {
+		limit += 2 * t.RoundTrip(id)
+	}
 	responded := make(chan error, 1)
 	t.detachedCalls.Go(func() { responded <- t.NetworkTransport.TimeoutNow(id, t.dialTarget(id, addr), req, resp) })
 	select {
 	case err := <-responded:
 		return err
-	case <-time.After(t.TimeoutNowLimit):
-		return fmt.Errorf("member %s has not answered for %s", id, t.TimeoutNowLimit)
+	case <-time.After(limit):
+		return fmt.Errorf("member %s has not answered for %s", id, limit)
 	}
 }
 

@@ -14,7 +14,7 @@ var (
 	// setupDetectors and memberDetectors run on each member, which reports the results to the
 	// metasrv leader.
 	setupDetectors  = []detector{certificateNotices, setupNotices}
-	memberDetectors = slices.Concat([]detector{identityProblems, tlsProblems, clientProblems}, setupDetectors, []detector{memoryProblems})
+	memberDetectors = slices.Concat([]detector{identityProblems, stallProblems, tlsProblems, clientProblems}, setupDetectors, []detector{memoryProblems})
 
 	// problemDetectors and noticeDetectors run on the metasrv leader.
 	problemDetectors = []detector{
@@ -27,7 +27,7 @@ var (
 		backupNotices, restoreNotices, limitNotices, purgeNotices, riskNotices,
 		nodeTLSNotices, rollbackNotices, servingNotices, zoneNotices, blockedNotices, copyNotices, dataVersionNotices, refusedSenderNotices,
 		loadNotices, schedulerNotices, tableChangeNotices,
-		membershipNotices, securityNotices, retentionNotices, expiryNotices,
+		linkNotices, membershipNotices, securityNotices, retentionNotices, expiryNotices,
 	}
 )
 

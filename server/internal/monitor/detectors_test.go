@@ -58,6 +58,7 @@ var memberFaults = []fault{
 	{"wrong_address member_not_joined", func(s *snapshot) {
 		s.peers.Strangers = []raftfsm.UnexpectedPeer{{ID: "x"}, {ID: "y", WaitsFor: "a cluster to add it"}}
 	}},
+	{"stalled_leader", func(s *snapshot) { s.stalledVoters = []string{"b"} }},
 	{"peer_tls", func(s *snapshot) { // raft and the probe fail for the same peer
 		s.failedProbes = []raftfsm.TLSFailure{{Member: raftfsm.Server{ID: "b"}, Err: certs.ErrPlaintext}}
 		s.peers.TLSFailures = s.failedProbes
@@ -137,6 +138,7 @@ var clusterFaults = []fault{
 	}},
 	{"scheduler_paused", func(s *snapshot) { s.scheduler.Pause = &metasrvpb.SchedulerPause{SinceMs: s.now.UnixMilli()} }},
 	{"policy_set_back", func(s *snapshot) { s.scheduler.Policies[0].SetBack = true }},
+	{"faulty_member_link", func(s *snapshot) { addLinks(s.members, "ab=LOSSY") }},
 	{"settings_differ", func(s *snapshot) { s.security = health.MemberSettings{"a": {Tls: true}, "b": {}} }},
 	{"token_expires", func(s *snapshot) { s.expiries = []*peerpb.Expiry{{Kind: health.CredentialToken, Name: "dn1"}} }},
 	{"unknown", func(s *snapshot) {

@@ -48,6 +48,8 @@ type healthStatus struct {
 	// member.
 	reportedProblems []*metasrvpb.Problem
 	expiresAt        time.Time
+	// stalled is true if the metasrv leader could not commit.
+	stalled bool
 }
 
 var errNotServing = errors.New("the member is starting or stopping")
@@ -60,7 +62,8 @@ func (h *healthCache) get() (*healthStatus, error) {
 	if err := h.monitor.member.RequireLeader(); err != nil {
 		return nil, err
 	}
-	if latest := h.latest.Load(); latest != nil && time.Now().Before(latest.expiresAt) {
+	stalled := len(h.monitor.member.StalledVoters()) > 0
+	if latest := h.latest.Load(); latest != nil && time.Now().Before(latest.expiresAt) && latest.stalled == stalled {
 		return latest, nil
 	}
 	result, err, _ := h.evalGroup.Do("", func() (any, error) { return h.evaluate() })
@@ -86,6 +89,7 @@ func (h *healthCache) evaluate() (*healthStatus, error) {
 		return nil, h.monitor.member.NotLeaderError()
 	}
 	result := &healthStatus{Status: health.Evaluate(*cluster), stats: stats, reportedProblems: cluster.ReportedProblems()}
+	result.stalled = len(s.stalledVoters) > 0
 	result.expiresAt = time.Now().Add(min(maxCacheTTL, max(minCacheTTL, cacheTTLPerEvalTime*time.Since(began))))
 	h.latest.Store(result)
 	return result, nil

@@ -44,6 +44,7 @@ type Member interface {
 	ReplicaCounter() *observed.Counter
 	RequireLeader() error
 	BeginLeaderScan(ctx context.Context, h *metasrvpb.RequestHeader) (view member.ReadView, release func(), err error)
+	StalledVoters() []string
 	Status() raftfsm.Status
 	Term() *member.Term
 	HeartbeatTracker() *heartbeat.Tracker

@@ -67,6 +67,9 @@ func (m *Monitor) Readiness() []CheckResult {
 		checks[2].Err = fmt.Errorf("no metasrv leader is known (raft is %s in term %d); a majority of the members must reach each other",
 			status.State, status.Term)
 	}
+	if stalled := m.member.StalledVoters(); len(stalled) > 0 {
+		checks[2].Err = fmt.Errorf("this member leads, but can't commit: its log entries don't reach %s", strings.Join(stalled, ", "))
+	}
 	if err := m.Authorizer.CheckAuthRequirement(); err != nil {
 		checks = append(checks, CheckResult{"auth", err})
 	}

@@ -36,6 +36,7 @@ type snapshot struct {
 	status                 raftfsm.Status
 	view                   state.View
 	peers                  raftfsm.PeerStatus
+	stalledVoters          []string
 	failedProbes           []raftfsm.TLSFailure
 	memory                 health.Memory
 	lacksAuth              bool
@@ -115,6 +116,7 @@ func (m *Monitor) readMember(now time.Time) *snapshot {
 	s.status = m.member.Status()
 	s.view = m.member.View()
 	s.peers = m.member.PeerStatus()
+	s.stalledVoters = m.member.StalledVoters()
 	if probed := m.failedProbes.Load(); probed != nil {
 		s.failedProbes = *probed
 	}

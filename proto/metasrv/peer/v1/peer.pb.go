@@ -34,6 +34,8 @@ const (
 	LinkState_LINK_STATE_LOSSY LinkState = 2
 	// Pings get no responses.
 	LinkState_LINK_STATE_DOWN LinkState = 3
+	// Pings pass, but the entries of the metasrv leader don't, as when large packets are dropped.
+	LinkState_LINK_STATE_STALLED LinkState = 4
 )
 
 // Enum value maps for LinkState.
@@ -43,12 +45,14 @@ var (
 		1: "LINK_STATE_UP",
 		2: "LINK_STATE_LOSSY",
 		3: "LINK_STATE_DOWN",
+		4: "LINK_STATE_STALLED",
 	}
 	LinkState_value = map[string]int32{
 		"LINK_STATE_UNSPECIFIED": 0,
 		"LINK_STATE_UP":          1,
 		"LINK_STATE_LOSSY":       2,
 		"LINK_STATE_DOWN":        3,
+		"LINK_STATE_STALLED":     4,
 	}
 )
 
@@ -651,7 +655,9 @@ func (x *CallerResponse) GetCertificates() [][]byte {
 type TermRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Asks for not_ready, notices and report, too.
-	Readiness     bool `protobuf:"varint,1,opt,name=readiness,proto3" json:"readiness,omitempty"`
+	Readiness bool `protobuf:"varint,1,opt,name=readiness,proto3" json:"readiness,omitempty"`
+	// Set if the sender measures its link to the member.
+	Ping          *PingRequest `protobuf:"bytes,2,opt,name=ping,proto3" json:"ping,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -693,6 +699,124 @@ func (x *TermRequest) GetReadiness() bool {
 	return false
 }
 
+func (x *TermRequest) GetPing() *PingRequest {
+	if x != nil {
+		return x.Ping
+	}
+	return nil
+}
+
+// PingRequest is the part of a TermRequest that makes it a ping.
+type PingRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Set by a metasrv leader that has stepped down. The member starts an election if it is still in
+	// this term.
+	CampaignTerm  uint64 `protobuf:"varint,1,opt,name=campaign_term,json=campaignTerm,proto3" json:"campaign_term,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PingRequest) Reset() {
+	*x = PingRequest{}
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PingRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PingRequest) ProtoMessage() {}
+
+func (x *PingRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
+func (*PingRequest) Descriptor() ([]byte, []int) {
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *PingRequest) GetCampaignTerm() uint64 {
+	if x != nil {
+		return x.CampaignTerm
+	}
+	return 0
+}
+
+// PingResponse is the response to PingRequest. It must fit into one small packet.
+type PingResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The member's links to the other members.
+	Links []*Link `protobuf:"bytes,1,rep,name=links,proto3" json:"links,omitempty"`
+	// A long raft message is arriving at the member, or the member is still storing one.
+	Receiving bool `protobuf:"varint,2,opt,name=receiving,proto3" json:"receiving,omitempty"`
+	// The member receives so much that other traffic may be delayed.
+	Saturated     bool `protobuf:"varint,3,opt,name=saturated,proto3" json:"saturated,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PingResponse) Reset() {
+	*x = PingResponse{}
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PingResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PingResponse) ProtoMessage() {}
+
+func (x *PingResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
+func (*PingResponse) Descriptor() ([]byte, []int) {
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *PingResponse) GetLinks() []*Link {
+	if x != nil {
+		return x.Links
+	}
+	return nil
+}
+
+func (x *PingResponse) GetReceiving() bool {
+	if x != nil {
+		return x.Receiving
+	}
+	return false
+}
+
+func (x *PingResponse) GetSaturated() bool {
+	if x != nil {
+		return x.Saturated
+	}
+	return false
+}
+
 // TermResponse has the raft term of the member.
 type TermResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -710,14 +834,16 @@ type TermResponse struct {
 	// Human-readable warnings about this member that don't affect its readiness.
 	Notices []string `protobuf:"bytes,7,rep,name=notices,proto3" json:"notices,omitempty"`
 	// Absent in earlier releases.
-	Report        *MemberReport `protobuf:"bytes,8,opt,name=report,proto3" json:"report,omitempty"`
+	Report *MemberReport `protobuf:"bytes,8,opt,name=report,proto3" json:"report,omitempty"`
+	// Absent in earlier releases.
+	Ping          *PingResponse `protobuf:"bytes,9,opt,name=ping,proto3" json:"ping,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TermResponse) Reset() {
 	*x = TermResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[5]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -729,7 +855,7 @@ func (x *TermResponse) String() string {
 func (*TermResponse) ProtoMessage() {}
 
 func (x *TermResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[5]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -742,7 +868,7 @@ func (x *TermResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TermResponse.ProtoReflect.Descriptor instead.
 func (*TermResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{5}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *TermResponse) GetTerm() uint64 {
@@ -801,6 +927,13 @@ func (x *TermResponse) GetReport() *MemberReport {
 	return nil
 }
 
+func (x *TermResponse) GetPing() *PingResponse {
+	if x != nil {
+		return x.Ping
+	}
+	return nil
+}
+
 // MemberReport has what the metasrv leader needs to evaluate a member's health, and to choose its
 // successor.
 type MemberReport struct {
@@ -836,7 +969,7 @@ type MemberReport struct {
 
 func (x *MemberReport) Reset() {
 	*x = MemberReport{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[6]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -848,7 +981,7 @@ func (x *MemberReport) String() string {
 func (*MemberReport) ProtoMessage() {}
 
 func (x *MemberReport) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[6]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -861,7 +994,7 @@ func (x *MemberReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberReport.ProtoReflect.Descriptor instead.
 func (*MemberReport) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{6}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *MemberReport) GetLeaderPriority() uint32 {
@@ -968,7 +1101,7 @@ type Link struct {
 
 func (x *Link) Reset() {
 	*x = Link{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[7]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -980,7 +1113,7 @@ func (x *Link) String() string {
 func (*Link) ProtoMessage() {}
 
 func (x *Link) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[7]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -993,7 +1126,7 @@ func (x *Link) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Link.ProtoReflect.Descriptor instead.
 func (*Link) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{7}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Link) GetMemberId() string {
@@ -1032,7 +1165,7 @@ type ForeignNode struct {
 
 func (x *ForeignNode) Reset() {
 	*x = ForeignNode{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[8]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1044,7 +1177,7 @@ func (x *ForeignNode) String() string {
 func (*ForeignNode) ProtoMessage() {}
 
 func (x *ForeignNode) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[8]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1057,7 +1190,7 @@ func (x *ForeignNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForeignNode.ProtoReflect.Descriptor instead.
 func (*ForeignNode) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{8}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ForeignNode) GetClusterId() uint64 {
@@ -1107,7 +1240,7 @@ type Expiry struct {
 
 func (x *Expiry) Reset() {
 	*x = Expiry{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1119,7 +1252,7 @@ func (x *Expiry) String() string {
 func (*Expiry) ProtoMessage() {}
 
 func (x *Expiry) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1132,7 +1265,7 @@ func (x *Expiry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expiry.ProtoReflect.Descriptor instead.
 func (*Expiry) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{9}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Expiry) GetKind() string {
@@ -1190,7 +1323,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1202,7 +1335,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1215,7 +1348,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{10}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TransferRequest) GetId() string {
@@ -1246,7 +1379,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1258,7 +1391,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1271,7 +1404,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{11}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TransferResponse) GetId() string {
@@ -1305,7 +1438,7 @@ type PublishRequest struct {
 
 func (x *PublishRequest) Reset() {
 	*x = PublishRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1317,7 +1450,7 @@ func (x *PublishRequest) String() string {
 func (*PublishRequest) ProtoMessage() {}
 
 func (x *PublishRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1330,7 +1463,7 @@ func (x *PublishRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishRequest.ProtoReflect.Descriptor instead.
 func (*PublishRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{12}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *PublishRequest) GetMember() *v11.MemberRecord {
@@ -1360,7 +1493,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1372,7 +1505,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1385,7 +1518,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{13}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *HistoryRequest) GetMemberId() string {
@@ -1438,7 +1571,7 @@ type Process struct {
 
 func (x *Process) Reset() {
 	*x = Process{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[14]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1450,7 +1583,7 @@ func (x *Process) String() string {
 func (*Process) ProtoMessage() {}
 
 func (x *Process) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[14]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1463,7 +1596,7 @@ func (x *Process) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Process.ProtoReflect.Descriptor instead.
 func (*Process) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{14}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Process) GetId() uint64 {
@@ -1539,7 +1672,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1551,7 +1684,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1564,7 +1697,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{15}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *HistoryResponse) GetKnown() bool {
@@ -1715,7 +1848,7 @@ type EmptyMember struct {
 
 func (x *EmptyMember) Reset() {
 	*x = EmptyMember{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1727,7 +1860,7 @@ func (x *EmptyMember) String() string {
 func (*EmptyMember) ProtoMessage() {}
 
 func (x *EmptyMember) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1740,7 +1873,7 @@ func (x *EmptyMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EmptyMember.ProtoReflect.Descriptor instead.
 func (*EmptyMember) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{16}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *EmptyMember) GetRaftAddr() string {
@@ -1805,7 +1938,7 @@ type InitialMember struct {
 
 func (x *InitialMember) Reset() {
 	*x = InitialMember{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1817,7 +1950,7 @@ func (x *InitialMember) String() string {
 func (*InitialMember) ProtoMessage() {}
 
 func (x *InitialMember) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1830,7 +1963,7 @@ func (x *InitialMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitialMember.ProtoReflect.Descriptor instead.
 func (*InitialMember) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{17}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *InitialMember) GetId() string {
@@ -1865,7 +1998,7 @@ type LogPosition struct {
 
 func (x *LogPosition) Reset() {
 	*x = LogPosition{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1877,7 +2010,7 @@ func (x *LogPosition) String() string {
 func (*LogPosition) ProtoMessage() {}
 
 func (x *LogPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1890,7 +2023,7 @@ func (x *LogPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogPosition.ProtoReflect.Descriptor instead.
 func (*LogPosition) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{18}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *LogPosition) GetIndex() uint64 {
@@ -1919,7 +2052,7 @@ type HistoryMember struct {
 
 func (x *HistoryMember) Reset() {
 	*x = HistoryMember{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1931,7 +2064,7 @@ func (x *HistoryMember) String() string {
 func (*HistoryMember) ProtoMessage() {}
 
 func (x *HistoryMember) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1944,7 +2077,7 @@ func (x *HistoryMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryMember.ProtoReflect.Descriptor instead.
 func (*HistoryMember) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{19}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *HistoryMember) GetId() string {
@@ -1982,7 +2115,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[20]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1994,7 +2127,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[20]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2007,7 +2140,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{20}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *JoinRequest) GetMemberId() string {
@@ -2044,7 +2177,7 @@ type AutoJoin struct {
 
 func (x *AutoJoin) Reset() {
 	*x = AutoJoin{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[21]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2056,7 +2189,7 @@ func (x *AutoJoin) String() string {
 func (*AutoJoin) ProtoMessage() {}
 
 func (x *AutoJoin) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[21]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2069,7 +2202,7 @@ func (x *AutoJoin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutoJoin.ProtoReflect.Descriptor instead.
 func (*AutoJoin) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{21}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *AutoJoin) GetInitialAddrs() []string {
@@ -2107,7 +2240,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[22]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2119,7 +2252,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[22]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2132,7 +2265,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{22}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *JoinResponse) GetStanding() Standing {
@@ -2194,7 +2327,7 @@ type BarrierRequest struct {
 
 func (x *BarrierRequest) Reset() {
 	*x = BarrierRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[23]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2206,7 +2339,7 @@ func (x *BarrierRequest) String() string {
 func (*BarrierRequest) ProtoMessage() {}
 
 func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[23]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2219,7 +2352,7 @@ func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierRequest.ProtoReflect.Descriptor instead.
 func (*BarrierRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{23}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{25}
 }
 
 // BarrierResponse is the response to BarrierRequest.
@@ -2233,7 +2366,7 @@ type BarrierResponse struct {
 
 func (x *BarrierResponse) Reset() {
 	*x = BarrierResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[24]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2245,7 +2378,7 @@ func (x *BarrierResponse) String() string {
 func (*BarrierResponse) ProtoMessage() {}
 
 func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[24]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2258,7 +2391,7 @@ func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierResponse.ProtoReflect.Descriptor instead.
 func (*BarrierResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{24}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *BarrierResponse) GetIndex() uint64 {
@@ -2277,7 +2410,7 @@ type HashesRequest struct {
 
 func (x *HashesRequest) Reset() {
 	*x = HashesRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[25]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2289,7 +2422,7 @@ func (x *HashesRequest) String() string {
 func (*HashesRequest) ProtoMessage() {}
 
 func (x *HashesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[25]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2302,7 +2435,7 @@ func (x *HashesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashesRequest.ProtoReflect.Descriptor instead.
 func (*HashesRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{25}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{27}
 }
 
 // HashesResponse is the response to HashesRequest.
@@ -2318,7 +2451,7 @@ type HashesResponse struct {
 
 func (x *HashesResponse) Reset() {
 	*x = HashesResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2330,7 +2463,7 @@ func (x *HashesResponse) String() string {
 func (*HashesResponse) ProtoMessage() {}
 
 func (x *HashesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2343,7 +2476,7 @@ func (x *HashesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashesResponse.ProtoReflect.Descriptor instead.
 func (*HashesResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{26}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *HashesResponse) GetHashes() []*StateHash {
@@ -2371,7 +2504,7 @@ type StateHash struct {
 
 func (x *StateHash) Reset() {
 	*x = StateHash{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2383,7 +2516,7 @@ func (x *StateHash) String() string {
 func (*StateHash) ProtoMessage() {}
 
 func (x *StateHash) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2396,7 +2529,7 @@ func (x *StateHash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateHash.ProtoReflect.Descriptor instead.
 func (*StateHash) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{27}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *StateHash) GetIndex() uint64 {
@@ -2427,7 +2560,7 @@ type LoadsRequest struct {
 
 func (x *LoadsRequest) Reset() {
 	*x = LoadsRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2439,7 +2572,7 @@ func (x *LoadsRequest) String() string {
 func (*LoadsRequest) ProtoMessage() {}
 
 func (x *LoadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2452,7 +2585,7 @@ func (x *LoadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadsRequest.ProtoReflect.Descriptor instead.
 func (*LoadsRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{28}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *LoadsRequest) GetAfter() uint64 {
@@ -2489,7 +2622,7 @@ type LoadsResponse struct {
 
 func (x *LoadsResponse) Reset() {
 	*x = LoadsResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2501,7 +2634,7 @@ func (x *LoadsResponse) String() string {
 func (*LoadsResponse) ProtoMessage() {}
 
 func (x *LoadsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2514,7 +2647,7 @@ func (x *LoadsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadsResponse.ProtoReflect.Descriptor instead.
 func (*LoadsResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{29}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *LoadsResponse) GetRecords() []*LoadRecord {
@@ -2574,7 +2707,7 @@ type LoadRecord struct {
 
 func (x *LoadRecord) Reset() {
 	*x = LoadRecord{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[30]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2586,7 +2719,7 @@ func (x *LoadRecord) String() string {
 func (*LoadRecord) ProtoMessage() {}
 
 func (x *LoadRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[30]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2599,7 +2732,7 @@ func (x *LoadRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadRecord.ProtoReflect.Descriptor instead.
 func (*LoadRecord) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{30}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *LoadRecord) GetNumber() uint64 {
@@ -2699,7 +2832,7 @@ type ReplacedRegions struct {
 
 func (x *ReplacedRegions) Reset() {
 	*x = ReplacedRegions{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[31]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2711,7 +2844,7 @@ func (x *ReplacedRegions) String() string {
 func (*ReplacedRegions) ProtoMessage() {}
 
 func (x *ReplacedRegions) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[31]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2724,7 +2857,7 @@ func (x *ReplacedRegions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplacedRegions.ProtoReflect.Descriptor instead.
 func (*ReplacedRegions) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{31}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ReplacedRegions) GetTableId() uint64 {
@@ -2758,7 +2891,7 @@ type MinuteLoads struct {
 
 func (x *MinuteLoads) Reset() {
 	*x = MinuteLoads{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[32]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2770,7 +2903,7 @@ func (x *MinuteLoads) String() string {
 func (*MinuteLoads) ProtoMessage() {}
 
 func (x *MinuteLoads) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[32]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2783,7 +2916,7 @@ func (x *MinuteLoads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MinuteLoads.ProtoReflect.Descriptor instead.
 func (*MinuteLoads) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{32}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *MinuteLoads) GetNodeIds() []uint64 {
@@ -2831,7 +2964,7 @@ type TableLoads struct {
 
 func (x *TableLoads) Reset() {
 	*x = TableLoads{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[33]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2843,7 +2976,7 @@ func (x *TableLoads) String() string {
 func (*TableLoads) ProtoMessage() {}
 
 func (x *TableLoads) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[33]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2856,7 +2989,7 @@ func (x *TableLoads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableLoads.ProtoReflect.Descriptor instead.
 func (*TableLoads) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{33}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *TableLoads) GetTableIds() []uint64 {
@@ -2902,7 +3035,7 @@ type SparseTableLoads struct {
 
 func (x *SparseTableLoads) Reset() {
 	*x = SparseTableLoads{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[34]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2914,7 +3047,7 @@ func (x *SparseTableLoads) String() string {
 func (*SparseTableLoads) ProtoMessage() {}
 
 func (x *SparseTableLoads) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[34]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2927,7 +3060,7 @@ func (x *SparseTableLoads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SparseTableLoads.ProtoReflect.Descriptor instead.
 func (*SparseTableLoads) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{34}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SparseTableLoads) GetTableId() uint64 {
@@ -2969,7 +3102,7 @@ type RegionOrigin struct {
 
 func (x *RegionOrigin) Reset() {
 	*x = RegionOrigin{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[35]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2981,7 +3114,7 @@ func (x *RegionOrigin) String() string {
 func (*RegionOrigin) ProtoMessage() {}
 
 func (x *RegionOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[35]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2994,7 +3127,7 @@ func (x *RegionOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionOrigin.ProtoReflect.Descriptor instead.
 func (*RegionOrigin) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{35}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *RegionOrigin) GetRegionNumber() uint32 {
@@ -3030,7 +3163,7 @@ type WindowEnd struct {
 
 func (x *WindowEnd) Reset() {
 	*x = WindowEnd{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[36]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3042,7 +3175,7 @@ func (x *WindowEnd) String() string {
 func (*WindowEnd) ProtoMessage() {}
 
 func (x *WindowEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[36]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3055,7 +3188,7 @@ func (x *WindowEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WindowEnd.ProtoReflect.Descriptor instead.
 func (*WindowEnd) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{36}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *WindowEnd) GetNodeIds() []uint64 {
@@ -3090,7 +3223,7 @@ type LoadKey struct {
 
 func (x *LoadKey) Reset() {
 	*x = LoadKey{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[37]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3102,7 +3235,7 @@ func (x *LoadKey) String() string {
 func (*LoadKey) ProtoMessage() {}
 
 func (x *LoadKey) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[37]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3115,7 +3248,7 @@ func (x *LoadKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadKey.ProtoReflect.Descriptor instead.
 func (*LoadKey) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{37}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *LoadKey) GetKind() LoadKind {
@@ -3150,7 +3283,7 @@ type LoadHistory struct {
 
 func (x *LoadHistory) Reset() {
 	*x = LoadHistory{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[38]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3162,7 +3295,7 @@ func (x *LoadHistory) String() string {
 func (*LoadHistory) ProtoMessage() {}
 
 func (x *LoadHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[38]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3175,7 +3308,7 @@ func (x *LoadHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadHistory.ProtoReflect.Descriptor instead.
 func (*LoadHistory) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{38}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *LoadHistory) GetKey() *LoadKey {
@@ -3224,7 +3357,7 @@ type AuditRequest struct {
 
 func (x *AuditRequest) Reset() {
 	*x = AuditRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[39]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3236,7 +3369,7 @@ func (x *AuditRequest) String() string {
 func (*AuditRequest) ProtoMessage() {}
 
 func (x *AuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[39]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3249,7 +3382,7 @@ func (x *AuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRequest.ProtoReflect.Descriptor instead.
 func (*AuditRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{39}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *AuditRequest) GetRecord() *v11.RecordCalls {
@@ -3295,9 +3428,16 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\x06ticket\x18\x01 \x01(\tR\x06ticket\"D\n" +
 	"\x0eCallerResponse\x12\x0e\n" +
 	"\x02ip\x18\x01 \x01(\tR\x02ip\x12\"\n" +
-	"\fcertificates\x18\x02 \x03(\fR\fcertificates\"+\n" +
+	"\fcertificates\x18\x02 \x03(\fR\fcertificates\"]\n" +
 	"\vTermRequest\x12\x1c\n" +
-	"\treadiness\x18\x01 \x01(\bR\treadiness\"\x88\x02\n" +
+	"\treadiness\x18\x01 \x01(\bR\treadiness\x120\n" +
+	"\x04ping\x18\x02 \x01(\v2\x1c.metasrv.peer.v1.PingRequestR\x04ping\"2\n" +
+	"\vPingRequest\x12#\n" +
+	"\rcampaign_term\x18\x01 \x01(\x04R\fcampaignTerm\"w\n" +
+	"\fPingResponse\x12+\n" +
+	"\x05links\x18\x01 \x03(\v2\x15.metasrv.peer.v1.LinkR\x05links\x12\x1c\n" +
+	"\treceiving\x18\x02 \x01(\bR\treceiving\x12\x1c\n" +
+	"\tsaturated\x18\x03 \x01(\bR\tsaturated\"\xbb\x02\n" +
 	"\fTermResponse\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12#\n" +
 	"\rapplied_index\x18\x02 \x01(\x04R\fappliedIndex\x12\x1b\n" +
@@ -3306,7 +3446,8 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\bdisk_out\x18\x05 \x01(\bR\adiskOut\x12\x1b\n" +
 	"\tnot_ready\x18\x06 \x01(\tR\bnotReady\x12\x18\n" +
 	"\anotices\x18\a \x03(\tR\anotices\x125\n" +
-	"\x06report\x18\b \x01(\v2\x1d.metasrv.peer.v1.MemberReportR\x06report\"\xc7\x04\n" +
+	"\x06report\x18\b \x01(\v2\x1d.metasrv.peer.v1.MemberReportR\x06report\x121\n" +
+	"\x04ping\x18\t \x01(\v2\x1d.metasrv.peer.v1.PingResponseR\x04ping\"\xc7\x04\n" +
 	"\fMemberReport\x12'\n" +
 	"\x0fleader_priority\x18\x01 \x01(\rR\x0eleaderPriority\x12$\n" +
 	"\x0ewrite_times_us\x18\x02 \x03(\x04R\fwriteTimesUs\x12\x18\n" +
@@ -3490,12 +3631,13 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\acontent\x18\x04 \x01(\fR\acontent\x12\x16\n" +
 	"\x06format\x18\x05 \x01(\rR\x06format\"G\n" +
 	"\fAuditRequest\x127\n" +
-	"\x06record\x18\x01 \x01(\v2\x1f.metasrv.storage.v1.RecordCallsR\x06record*e\n" +
+	"\x06record\x18\x01 \x01(\v2\x1f.metasrv.storage.v1.RecordCallsR\x06record*}\n" +
 	"\tLinkState\x12\x1a\n" +
 	"\x16LINK_STATE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rLINK_STATE_UP\x10\x01\x12\x14\n" +
 	"\x10LINK_STATE_LOSSY\x10\x02\x12\x13\n" +
-	"\x0fLINK_STATE_DOWN\x10\x03*\x96\x01\n" +
+	"\x0fLINK_STATE_DOWN\x10\x03\x12\x16\n" +
+	"\x12LINK_STATE_STALLED\x10\x04*\x96\x01\n" +
 	"\bStanding\x12\x18\n" +
 	"\x14STANDING_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13STANDING_ASK_LEADER\x10\x01\x12\x15\n" +
@@ -3522,7 +3664,7 @@ func file_metasrv_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_metasrv_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
+var file_metasrv_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
 var file_metasrv_peer_v1_peer_proto_goTypes = []any{
 	(LinkState)(0),              // 0: metasrv.peer.v1.LinkState
 	(Standing)(0),               // 1: metasrv.peer.v1.Standing
@@ -3532,102 +3674,107 @@ var file_metasrv_peer_v1_peer_proto_goTypes = []any{
 	(*CallerRequest)(nil),       // 5: metasrv.peer.v1.CallerRequest
 	(*CallerResponse)(nil),      // 6: metasrv.peer.v1.CallerResponse
 	(*TermRequest)(nil),         // 7: metasrv.peer.v1.TermRequest
-	(*TermResponse)(nil),        // 8: metasrv.peer.v1.TermResponse
-	(*MemberReport)(nil),        // 9: metasrv.peer.v1.MemberReport
-	(*Link)(nil),                // 10: metasrv.peer.v1.Link
-	(*ForeignNode)(nil),         // 11: metasrv.peer.v1.ForeignNode
-	(*Expiry)(nil),              // 12: metasrv.peer.v1.Expiry
-	(*TransferRequest)(nil),     // 13: metasrv.peer.v1.TransferRequest
-	(*TransferResponse)(nil),    // 14: metasrv.peer.v1.TransferResponse
-	(*PublishRequest)(nil),      // 15: metasrv.peer.v1.PublishRequest
-	(*HistoryRequest)(nil),      // 16: metasrv.peer.v1.HistoryRequest
-	(*Process)(nil),             // 17: metasrv.peer.v1.Process
-	(*HistoryResponse)(nil),     // 18: metasrv.peer.v1.HistoryResponse
-	(*EmptyMember)(nil),         // 19: metasrv.peer.v1.EmptyMember
-	(*InitialMember)(nil),       // 20: metasrv.peer.v1.InitialMember
-	(*LogPosition)(nil),         // 21: metasrv.peer.v1.LogPosition
-	(*HistoryMember)(nil),       // 22: metasrv.peer.v1.HistoryMember
-	(*JoinRequest)(nil),         // 23: metasrv.peer.v1.JoinRequest
-	(*AutoJoin)(nil),            // 24: metasrv.peer.v1.AutoJoin
-	(*JoinResponse)(nil),        // 25: metasrv.peer.v1.JoinResponse
-	(*BarrierRequest)(nil),      // 26: metasrv.peer.v1.BarrierRequest
-	(*BarrierResponse)(nil),     // 27: metasrv.peer.v1.BarrierResponse
-	(*HashesRequest)(nil),       // 28: metasrv.peer.v1.HashesRequest
-	(*HashesResponse)(nil),      // 29: metasrv.peer.v1.HashesResponse
-	(*StateHash)(nil),           // 30: metasrv.peer.v1.StateHash
-	(*LoadsRequest)(nil),        // 31: metasrv.peer.v1.LoadsRequest
-	(*LoadsResponse)(nil),       // 32: metasrv.peer.v1.LoadsResponse
-	(*LoadRecord)(nil),          // 33: metasrv.peer.v1.LoadRecord
-	(*ReplacedRegions)(nil),     // 34: metasrv.peer.v1.ReplacedRegions
-	(*MinuteLoads)(nil),         // 35: metasrv.peer.v1.MinuteLoads
-	(*TableLoads)(nil),          // 36: metasrv.peer.v1.TableLoads
-	(*SparseTableLoads)(nil),    // 37: metasrv.peer.v1.SparseTableLoads
-	(*RegionOrigin)(nil),        // 38: metasrv.peer.v1.RegionOrigin
-	(*WindowEnd)(nil),           // 39: metasrv.peer.v1.WindowEnd
-	(*LoadKey)(nil),             // 40: metasrv.peer.v1.LoadKey
-	(*LoadHistory)(nil),         // 41: metasrv.peer.v1.LoadHistory
-	(*AuditRequest)(nil),        // 42: metasrv.peer.v1.AuditRequest
-	(*v1.Problem)(nil),          // 43: metasrv.v1.Problem
-	(*v1.SecuritySettings)(nil), // 44: metasrv.v1.SecuritySettings
-	(v1.Role)(0),                // 45: metasrv.v1.Role
-	(*v11.MemberRecord)(nil),    // 46: metasrv.storage.v1.MemberRecord
-	(*v11.RecordCalls)(nil),     // 47: metasrv.storage.v1.RecordCalls
+	(*PingRequest)(nil),         // 8: metasrv.peer.v1.PingRequest
+	(*PingResponse)(nil),        // 9: metasrv.peer.v1.PingResponse
+	(*TermResponse)(nil),        // 10: metasrv.peer.v1.TermResponse
+	(*MemberReport)(nil),        // 11: metasrv.peer.v1.MemberReport
+	(*Link)(nil),                // 12: metasrv.peer.v1.Link
+	(*ForeignNode)(nil),         // 13: metasrv.peer.v1.ForeignNode
+	(*Expiry)(nil),              // 14: metasrv.peer.v1.Expiry
+	(*TransferRequest)(nil),     // 15: metasrv.peer.v1.TransferRequest
+	(*TransferResponse)(nil),    // 16: metasrv.peer.v1.TransferResponse
+	(*PublishRequest)(nil),      // 17: metasrv.peer.v1.PublishRequest
+	(*HistoryRequest)(nil),      // 18: metasrv.peer.v1.HistoryRequest
+	(*Process)(nil),             // 19: metasrv.peer.v1.Process
+	(*HistoryResponse)(nil),     // 20: metasrv.peer.v1.HistoryResponse
+	(*EmptyMember)(nil),         // 21: metasrv.peer.v1.EmptyMember
+	(*InitialMember)(nil),       // 22: metasrv.peer.v1.InitialMember
+	(*LogPosition)(nil),         // 23: metasrv.peer.v1.LogPosition
+	(*HistoryMember)(nil),       // 24: metasrv.peer.v1.HistoryMember
+	(*JoinRequest)(nil),         // 25: metasrv.peer.v1.JoinRequest
+	(*AutoJoin)(nil),            // 26: metasrv.peer.v1.AutoJoin
+	(*JoinResponse)(nil),        // 27: metasrv.peer.v1.JoinResponse
+	(*BarrierRequest)(nil),      // 28: metasrv.peer.v1.BarrierRequest
+	(*BarrierResponse)(nil),     // 29: metasrv.peer.v1.BarrierResponse
+	(*HashesRequest)(nil),       // 30: metasrv.peer.v1.HashesRequest
+	(*HashesResponse)(nil),      // 31: metasrv.peer.v1.HashesResponse
+	(*StateHash)(nil),           // 32: metasrv.peer.v1.StateHash
+	(*LoadsRequest)(nil),        // 33: metasrv.peer.v1.LoadsRequest
+	(*LoadsResponse)(nil),       // 34: metasrv.peer.v1.LoadsResponse
+	(*LoadRecord)(nil),          // 35: metasrv.peer.v1.LoadRecord
+	(*ReplacedRegions)(nil),     // 36: metasrv.peer.v1.ReplacedRegions
+	(*MinuteLoads)(nil),         // 37: metasrv.peer.v1.MinuteLoads
+	(*TableLoads)(nil),          // 38: metasrv.peer.v1.TableLoads
+	(*SparseTableLoads)(nil),    // 39: metasrv.peer.v1.SparseTableLoads
+	(*RegionOrigin)(nil),        // 40: metasrv.peer.v1.RegionOrigin
+	(*WindowEnd)(nil),           // 41: metasrv.peer.v1.WindowEnd
+	(*LoadKey)(nil),             // 42: metasrv.peer.v1.LoadKey
+	(*LoadHistory)(nil),         // 43: metasrv.peer.v1.LoadHistory
+	(*AuditRequest)(nil),        // 44: metasrv.peer.v1.AuditRequest
+	(*v1.Problem)(nil),          // 45: metasrv.v1.Problem
+	(*v1.SecuritySettings)(nil), // 46: metasrv.v1.SecuritySettings
+	(v1.Role)(0),                // 47: metasrv.v1.Role
+	(*v11.MemberRecord)(nil),    // 48: metasrv.storage.v1.MemberRecord
+	(*v11.RecordCalls)(nil),     // 49: metasrv.storage.v1.RecordCalls
 }
 var file_metasrv_peer_v1_peer_proto_depIdxs = []int32{
 	7,  // 0: metasrv.peer.v1.Request.term:type_name -> metasrv.peer.v1.TermRequest
-	15, // 1: metasrv.peer.v1.Request.publish:type_name -> metasrv.peer.v1.PublishRequest
-	16, // 2: metasrv.peer.v1.Request.history:type_name -> metasrv.peer.v1.HistoryRequest
-	26, // 3: metasrv.peer.v1.Request.barrier:type_name -> metasrv.peer.v1.BarrierRequest
-	28, // 4: metasrv.peer.v1.Request.hashes:type_name -> metasrv.peer.v1.HashesRequest
-	23, // 5: metasrv.peer.v1.Request.join:type_name -> metasrv.peer.v1.JoinRequest
-	31, // 6: metasrv.peer.v1.Request.loads:type_name -> metasrv.peer.v1.LoadsRequest
-	42, // 7: metasrv.peer.v1.Request.audit:type_name -> metasrv.peer.v1.AuditRequest
-	13, // 8: metasrv.peer.v1.Request.transfer:type_name -> metasrv.peer.v1.TransferRequest
+	17, // 1: metasrv.peer.v1.Request.publish:type_name -> metasrv.peer.v1.PublishRequest
+	18, // 2: metasrv.peer.v1.Request.history:type_name -> metasrv.peer.v1.HistoryRequest
+	28, // 3: metasrv.peer.v1.Request.barrier:type_name -> metasrv.peer.v1.BarrierRequest
+	30, // 4: metasrv.peer.v1.Request.hashes:type_name -> metasrv.peer.v1.HashesRequest
+	25, // 5: metasrv.peer.v1.Request.join:type_name -> metasrv.peer.v1.JoinRequest
+	33, // 6: metasrv.peer.v1.Request.loads:type_name -> metasrv.peer.v1.LoadsRequest
+	44, // 7: metasrv.peer.v1.Request.audit:type_name -> metasrv.peer.v1.AuditRequest
+	15, // 8: metasrv.peer.v1.Request.transfer:type_name -> metasrv.peer.v1.TransferRequest
 	5,  // 9: metasrv.peer.v1.Request.caller:type_name -> metasrv.peer.v1.CallerRequest
-	8,  // 10: metasrv.peer.v1.Response.term:type_name -> metasrv.peer.v1.TermResponse
-	18, // 11: metasrv.peer.v1.Response.history:type_name -> metasrv.peer.v1.HistoryResponse
-	27, // 12: metasrv.peer.v1.Response.barrier:type_name -> metasrv.peer.v1.BarrierResponse
-	29, // 13: metasrv.peer.v1.Response.hashes:type_name -> metasrv.peer.v1.HashesResponse
-	25, // 14: metasrv.peer.v1.Response.join:type_name -> metasrv.peer.v1.JoinResponse
-	32, // 15: metasrv.peer.v1.Response.loads:type_name -> metasrv.peer.v1.LoadsResponse
-	14, // 16: metasrv.peer.v1.Response.transfer:type_name -> metasrv.peer.v1.TransferResponse
+	10, // 10: metasrv.peer.v1.Response.term:type_name -> metasrv.peer.v1.TermResponse
+	20, // 11: metasrv.peer.v1.Response.history:type_name -> metasrv.peer.v1.HistoryResponse
+	29, // 12: metasrv.peer.v1.Response.barrier:type_name -> metasrv.peer.v1.BarrierResponse
+	31, // 13: metasrv.peer.v1.Response.hashes:type_name -> metasrv.peer.v1.HashesResponse
+	27, // 14: metasrv.peer.v1.Response.join:type_name -> metasrv.peer.v1.JoinResponse
+	34, // 15: metasrv.peer.v1.Response.loads:type_name -> metasrv.peer.v1.LoadsResponse
+	16, // 16: metasrv.peer.v1.Response.transfer:type_name -> metasrv.peer.v1.TransferResponse
 	6,  // 17: metasrv.peer.v1.Response.caller:type_name -> metasrv.peer.v1.CallerResponse
-	9,  // 18: metasrv.peer.v1.TermResponse.report:type_name -> metasrv.peer.v1.MemberReport
-	43, // 19: metasrv.peer.v1.MemberReport.problems:type_name -> metasrv.v1.Problem
-	44, // 20: metasrv.peer.v1.MemberReport.security:type_name -> metasrv.v1.SecuritySettings
-	12, // 21: metasrv.peer.v1.MemberReport.expiries:type_name -> metasrv.peer.v1.Expiry
-	43, // 22: metasrv.peer.v1.MemberReport.notices:type_name -> metasrv.v1.Problem
-	11, // 23: metasrv.peer.v1.MemberReport.foreign_nodes:type_name -> metasrv.peer.v1.ForeignNode
-	10, // 24: metasrv.peer.v1.MemberReport.links:type_name -> metasrv.peer.v1.Link
-	0,  // 25: metasrv.peer.v1.Link.state:type_name -> metasrv.peer.v1.LinkState
-	45, // 26: metasrv.peer.v1.Expiry.role:type_name -> metasrv.v1.Role
-	46, // 27: metasrv.peer.v1.PublishRequest.member:type_name -> metasrv.storage.v1.MemberRecord
-	17, // 28: metasrv.peer.v1.HistoryRequest.process:type_name -> metasrv.peer.v1.Process
-	22, // 29: metasrv.peer.v1.HistoryResponse.members:type_name -> metasrv.peer.v1.HistoryMember
-	21, // 30: metasrv.peer.v1.HistoryResponse.committed:type_name -> metasrv.peer.v1.LogPosition
-	19, // 31: metasrv.peer.v1.HistoryResponse.empty:type_name -> metasrv.peer.v1.EmptyMember
-	20, // 32: metasrv.peer.v1.HistoryResponse.initial_members:type_name -> metasrv.peer.v1.InitialMember
-	24, // 33: metasrv.peer.v1.JoinRequest.auto:type_name -> metasrv.peer.v1.AutoJoin
-	1,  // 34: metasrv.peer.v1.JoinResponse.standing:type_name -> metasrv.peer.v1.Standing
-	30, // 35: metasrv.peer.v1.HashesResponse.hashes:type_name -> metasrv.peer.v1.StateHash
-	40, // 36: metasrv.peer.v1.LoadsRequest.copy_after:type_name -> metasrv.peer.v1.LoadKey
-	33, // 37: metasrv.peer.v1.LoadsResponse.records:type_name -> metasrv.peer.v1.LoadRecord
-	41, // 38: metasrv.peer.v1.LoadsResponse.histories:type_name -> metasrv.peer.v1.LoadHistory
-	35, // 39: metasrv.peer.v1.LoadRecord.minute:type_name -> metasrv.peer.v1.MinuteLoads
-	36, // 40: metasrv.peer.v1.LoadRecord.tables:type_name -> metasrv.peer.v1.TableLoads
-	39, // 41: metasrv.peer.v1.LoadRecord.window_end:type_name -> metasrv.peer.v1.WindowEnd
-	34, // 42: metasrv.peer.v1.LoadRecord.replaced:type_name -> metasrv.peer.v1.ReplacedRegions
-	38, // 43: metasrv.peer.v1.ReplacedRegions.origins:type_name -> metasrv.peer.v1.RegionOrigin
-	37, // 44: metasrv.peer.v1.TableLoads.sparse_tables:type_name -> metasrv.peer.v1.SparseTableLoads
-	38, // 45: metasrv.peer.v1.SparseTableLoads.origins:type_name -> metasrv.peer.v1.RegionOrigin
-	2,  // 46: metasrv.peer.v1.LoadKey.kind:type_name -> metasrv.peer.v1.LoadKind
-	40, // 47: metasrv.peer.v1.LoadHistory.key:type_name -> metasrv.peer.v1.LoadKey
-	47, // 48: metasrv.peer.v1.AuditRequest.record:type_name -> metasrv.storage.v1.RecordCalls
-	49, // [49:49] is the sub-list for method output_type
-	49, // [49:49] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	8,  // 18: metasrv.peer.v1.TermRequest.ping:type_name -> metasrv.peer.v1.PingRequest
+	12, // 19: metasrv.peer.v1.PingResponse.links:type_name -> metasrv.peer.v1.Link
+	11, // 20: metasrv.peer.v1.TermResponse.report:type_name -> metasrv.peer.v1.MemberReport
+	9,  // 21: metasrv.peer.v1.TermResponse.ping:type_name -> metasrv.peer.v1.PingResponse
+	45, // 22: metasrv.peer.v1.MemberReport.problems:type_name -> metasrv.v1.Problem
+	46, // 23: metasrv.peer.v1.MemberReport.security:type_name -> metasrv.v1.SecuritySettings
+	14, // 24: metasrv.peer.v1.MemberReport.expiries:type_name -> metasrv.peer.v1.Expiry
+	45, // 25: metasrv.peer.v1.MemberReport.notices:type_name -> metasrv.v1.Problem
+	13, // 26: metasrv.peer.v1.MemberReport.foreign_nodes:type_name -> metasrv.peer.v1.ForeignNode
+	12, // 27: metasrv.peer.v1.MemberReport.links:type_name -> metasrv.peer.v1.Link
+	0,  // 28: metasrv.peer.v1.Link.state:type_name -> metasrv.peer.v1.LinkState
+	47, // 29: metasrv.peer.v1.Expiry.role:type_name -> metasrv.v1.Role
+	48, // 30: metasrv.peer.v1.PublishRequest.member:type_name -> metasrv.storage.v1.MemberRecord
+	19, // 31: metasrv.peer.v1.HistoryRequest.process:type_name -> metasrv.peer.v1.Process
+	24, // 32: metasrv.peer.v1.HistoryResponse.members:type_name -> metasrv.peer.v1.HistoryMember
+	23, // 33: metasrv.peer.v1.HistoryResponse.committed:type_name -> metasrv.peer.v1.LogPosition
+	21, // 34: metasrv.peer.v1.HistoryResponse.empty:type_name -> metasrv.peer.v1.EmptyMember
+	22, // 35: metasrv.peer.v1.HistoryResponse.initial_members:type_name -> metasrv.peer.v1.InitialMember
+	26, // 36: metasrv.peer.v1.JoinRequest.auto:type_name -> metasrv.peer.v1.AutoJoin
+	1,  // 37: metasrv.peer.v1.JoinResponse.standing:type_name -> metasrv.peer.v1.Standing
+	32, // 38: metasrv.peer.v1.HashesResponse.hashes:type_name -> metasrv.peer.v1.StateHash
+	42, // 39: metasrv.peer.v1.LoadsRequest.copy_after:type_name -> metasrv.peer.v1.LoadKey
+	35, // 40: metasrv.peer.v1.LoadsResponse.records:type_name -> metasrv.peer.v1.LoadRecord
+	43, // 41: metasrv.peer.v1.LoadsResponse.histories:type_name -> metasrv.peer.v1.LoadHistory
+	37, // 42: metasrv.peer.v1.LoadRecord.minute:type_name -> metasrv.peer.v1.MinuteLoads
+	38, // 43: metasrv.peer.v1.LoadRecord.tables:type_name -> metasrv.peer.v1.TableLoads
+	41, // 44: metasrv.peer.v1.LoadRecord.window_end:type_name -> metasrv.peer.v1.WindowEnd
+	36, // 45: metasrv.peer.v1.LoadRecord.replaced:type_name -> metasrv.peer.v1.ReplacedRegions
+	40, // 46: metasrv.peer.v1.ReplacedRegions.origins:type_name -> metasrv.peer.v1.RegionOrigin
+	39, // 47: metasrv.peer.v1.TableLoads.sparse_tables:type_name -> metasrv.peer.v1.SparseTableLoads
+	40, // 48: metasrv.peer.v1.SparseTableLoads.origins:type_name -> metasrv.peer.v1.RegionOrigin
+	2,  // 49: metasrv.peer.v1.LoadKey.kind:type_name -> metasrv.peer.v1.LoadKind
+	42, // 50: metasrv.peer.v1.LoadHistory.key:type_name -> metasrv.peer.v1.LoadKey
+	49, // 51: metasrv.peer.v1.AuditRequest.record:type_name -> metasrv.storage.v1.RecordCalls
+	52, // [52:52] is the sub-list for method output_type
+	52, // [52:52] is the sub-list for method input_type
+	52, // [52:52] is the sub-list for extension type_name
+	52, // [52:52] is the sub-list for extension extendee
+	0,  // [0:52] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_peer_v1_peer_proto_init() }
@@ -3647,7 +3794,7 @@ func file_metasrv_peer_v1_peer_proto_init() {
 		(*Request_Transfer)(nil),
 		(*Request_Caller)(nil),
 	}
-	file_metasrv_peer_v1_peer_proto_msgTypes[30].OneofWrappers = []any{
+	file_metasrv_peer_v1_peer_proto_msgTypes[32].OneofWrappers = []any{
 		(*LoadRecord_Minute)(nil),
 		(*LoadRecord_Tables)(nil),
 		(*LoadRecord_WindowEnd)(nil),
@@ -3659,7 +3806,7 @@ func file_metasrv_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_peer_v1_peer_proto_rawDesc), len(file_metasrv_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   40,
+			NumMessages:   42,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

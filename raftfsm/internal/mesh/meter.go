@@ -1,0 +1,129 @@
+// Package mesh judges the links between the members from the results of pings. It has no clock and
+// does no I/O.
+package mesh
+
+import (
+	"slices"
+	"time"
+
+	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
+)
+
+// TCP hides a lost packet, but needs at least 200 ms to retransmit it. So a ping that is much
+// slower than the fastest recent one has lost a packet. At 20 % loss, over a third of the pings are
+// late. At 1 %, one in fifty is.
+
+const (
+	// LateMargin is how much slower than the fastest recent ping a late one is.
+	LateMargin = 150 * time.Millisecond
+	// windowSize is the number of recent pings that count.
+	windowSize = 32
+	// A link is lossy from minLatePings late pings in the window, until at most one is left. They
+	// must be in minLateRuns separate runs, because one run is an outage or a longer route.
+	minLatePings, minLateRuns = 6, 3
+	// minPings is the number of responses that a link needs to get a state.
+	minPings = 3
+	// downAfter is how long all pings must fail before a link is down.
+	downAfter = 1500 * time.Millisecond
+)
+
+// sample is the result of a ping. took is 0 if the ping has timed out.
+type sample struct {
+	took time.Duration
+	late bool
+}
+
+// Meter has the recent pings of one link. The zero value is ready to use.
+type Meter struct {
+	window []sample
+	lossy  bool
+	// failingSince is the start of the first ping that has failed since the last response.
+	failingSince time.Time
+	down         bool
+}
+
+// Fastest returns the shortest recent round trip, or 0 if there is none.
+func (m *Meter) Fastest() time.Duration {
+	if times := m.sortedTimes(); len(times) > 0 {
+		return times[0]
+	}
+	return 0
+}
+
+// RoundTrip returns the median of the recent round trips, or 0 if there is none.
+func (m *Meter) RoundTrip() time.Duration {
+	if times := m.sortedTimes(); len(times) > 0 {
+		return times[(len(times)-1)/2]
+	}
+	return 0
+}
+
+func (m *Meter) sortedTimes() (times []time.Duration) {
+	for _, s := range m.window {
+		if s.took > 0 {
+			times = append(times, s.took)
+		}
+	}
+	slices.Sort(times)
+	return times
+}
+
+// RecordResponse records a ping that got a response. If excused is set, something else than the
+// link may have delayed the ping, so a late one doesn't count.
+func (m *Meter) RecordResponse(took time.Duration, excused bool) {
+	m.failingSince, m.down = time.Time{}, false
+	fastest := m.Fastest()
+	late := fastest > 0 && took > fastest+LateMargin
+	m.add(sample{took: max(took, time.Microsecond), late: late && !excused})
+}
+
+// RecordFailure records a ping that began at began, and has failed at now. A refused connection has
+// not timed out. Of consecutive failures, only the first one may count as a late ping.
+func (m *Meter) RecordFailure(began, now time.Time, timedOut bool) {
+	if m.failingSince.IsZero() {
+		m.failingSince = began
+		if timedOut {
+			m.add(sample{late: true})
+		}
+	}
+	m.down = now.Sub(m.failingSince) >= downAfter
+}
+
+func (m *Meter) add(s sample) {
+	m.window = append(m.window, s)
+	m.window = m.window[max(0, len(m.window)-windowSize):]
+	late, runs := m.countLate()
+	m.lossy = late >= minLatePings && runs >= minLateRuns || m.lossy && late > 1
+}
+
+func (m *Meter) countLate() (late, runs int) {
+	for i, s := range m.window {
+		if !s.late {
+			continue
+		}
+		late++
+		if i == 0 || !m.window[i-1].late {
+			runs++
+		}
+	}
+	return late, runs
+}
+
+// NeedsSamples reports whether more pings would help: the link is new, or a recent ping was late.
+func (m *Meter) NeedsSamples() bool {
+	late, _ := m.countLate()
+	return m.failingSince.IsZero() && (late > 0 || len(m.window) < minPings)
+}
+
+// State returns how well the link works.
+func (m *Meter) State() peerpb.LinkState {
+	switch {
+	case m.down:
+		return peerpb.LinkState_LINK_STATE_DOWN
+	case m.lossy:
+		return peerpb.LinkState_LINK_STATE_LOSSY
+	case len(m.window) < minPings:
+		return peerpb.LinkState_LINK_STATE_UNSPECIFIED
+	}
+	return peerpb.LinkState_LINK_STATE_UP
+}
