@@ -85,3 +85,11 @@ func (m *Member) PeerStatus() raftfsm.PeerStatus {
 	}
 	return raftfsm.PeerStatus{}
 }
+
+// StalledVoters is raftfsm.Node.StalledVoters. It returns nil for a simulated node.
+func (m *Member) StalledVoters() []string {
+	if node, ok := m.Node.(interface{ StalledVoters() []string }); ok {
+		return node.StalledVoters()
+	}
+	return nil
+}
