@@ -5,12 +5,14 @@ import (
 	"errors"
 	"net"
 	"os"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
+	"github.com/metasrv/metasrv/raftfsm/memnet"
 )
 
 // A refusal is a response, so the client doesn't repeat the request. It may be from the wrong
@@ -59,6 +61,32 @@ func TestAskWithin(t *testing.T) {
 		}
 		if _, err := peers.CallWithTimeout(t.Context(), 20*time.Second, "b:1", &peerpb.Request{}); err != nil {
 			t.Errorf("a request within 20 s fails after 10 s: %v", err)
+		}
+	})
+}
+
+func TestLargeMessagesPassASlowLink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var network memnet.Net
+		network.Limit(slowestLinkRate*2, []string{"a", "b"}, []string{"a", "b"})
+		listener, err := network.Host("b").Listen("b:1")
+		if err != nil {
+			t.Fatal(err)
+		}
+		echo := func(_ context.Context, r *peerpb.Request) *peerpb.Response {
+			return &peerpb.Response{Caller: &peerpb.CallerResponse{Ip: r.GetTo()}}
+		}
+		go func() {
+			if conn, err := listener.Accept(); err == nil {
+				Serve(t.Context(), conn, echo)
+			}
+		}()
+		peers := NewClient(network.Host("a").Dial, time.Second)
+		defer peers.Close()
+		large := strings.Repeat("x", maxMessageBytes-100)
+		response, err := peers.Call(t.Context(), "b:1", &peerpb.Request{To: large})
+		if err != nil || response.GetCaller().GetIp() != large {
+			t.Errorf("got %d bytes back: %v", len(response.GetCaller().GetIp()), err)
 		}
 	})
 }

@@ -84,32 +84,32 @@ func (c *patientConn) Read(p []byte) (int, error) {
 // clientConn is the end of a raft connection that sends requests and reads responses.
 type clientConn struct {
 	net.Conn
-	// responseTimeout is the timeout for reading the response. writeTimeout is the timeout for each
-	// write of the request.
-	responseTimeout, writeTimeout time.Duration
+	// responseTimeout is the timeout for reading the response.
+	responseTimeout time.Duration
+	// installTime is added to the timeouts if the request is a snapshot.
+	installTime time.Duration
 	// requestBytes is how much of the current request is written.
 	requestBytes int
 }
 
 // SetDeadline converts t into the timeout for reading the response. Raft calls it before each RPC.
 func (c *clientConn) SetDeadline(t time.Time) error {
-	c.responseTimeout, c.writeTimeout, c.requestBytes = time.Until(t), SendStallTimeout, 0
+	c.responseTimeout, c.installTime, c.requestBytes = time.Until(t), 0, 0
 	return nil
 }
 
 // Write sends a part of a request.
 func (c *clientConn) Write(p []byte) (int, error) {
 	if c.requestBytes == 0 && len(p) > 0 && p[0] == rpcInstallSnapshot {
-		c.responseTimeout += SnapshotInstallTimeout
-		c.writeTimeout += SnapshotInstallTimeout
+		c.installTime = SnapshotInstallTimeout
 	}
 	c.requestBytes += len(p)
-	return writeWithProgress(c.Conn, p, c.writeTimeout)
+	return writeWithProgress(c.Conn, p, SendStallTimeout+c.installTime)
 }
 
 // Read waits for the response.
 func (c *clientConn) Read(p []byte) (int, error) {
-	if err := c.SetReadDeadline(time.Now().Add(c.responseTimeout + drainTime(c.requestBytes))); err != nil {
+	if err := c.SetReadDeadline(time.Now().Add(c.responseTimeout + max(c.installTime, drainTime(c.requestBytes)))); err != nil {
 		return 0, err
 	}
 	return c.Conn.Read(p)
