@@ -178,8 +178,15 @@ func (lm *linkMonitor) linksOf(id string) (links []*peerpb.Link) {
 }
 
 // positionOf summarizes the links of member id to the voters.
-func (lm *linkMonitor) positionOf(id string) mesh.Position {
-	return mesh.PositionOf(lm.linksOf(id), lm.group.voterIDs(), "")
+func (lm *linkMonitor) positionOf(id string) mesh.Position { return lm.positionWithout(id, "") }
+
+// positionWithout is like positionOf, but takes the member without for lost.
+func (lm *linkMonitor) positionWithout(id, without string) mesh.Position {
+	voters := mesh.Voters{}
+	for _, s := range lm.group.voters() {
+		voters[string(s.ID)] = lm.linksOf(string(s.ID))
+	}
+	return voters.PositionOf(id, without)
 }
 
 // roundTripTo returns the usual round trip to member id, or 0 if it is unknown.

@@ -12,7 +12,6 @@ import (
 
 	"github.com/metasrv/metasrv/internal/sleep"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
-	"github.com/metasrv/metasrv/raftfsm/internal/mesh"
 )
 
 // Raft keeps any leader that reaches a quorum. But a slow disk on the leader delays every commit,
@@ -336,9 +335,8 @@ func (sr *leaderSteering) hasBadLinks() bool {
 	if at := sr.steppedDownAt.Load(); at != nil && time.Since(*at) < standBackTime {
 		return true
 	}
-	voters := sr.group.voterIDs()
-	isClean := func(id string) bool { return mesh.PositionOf(sr.links.linksOf(id), voters, sr.id).Clean }
-	return sr.links.positionOf(sr.id).Poor && slices.ContainsFunc(voters, isClean)
+	isClean := func(id string) bool { return sr.links.positionWithout(id, sr.id).Clean }
+	return sr.links.positionOf(sr.id).Poor && slices.ContainsFunc(sr.group.voterIDs(), isClean)
 }
 
 func (sr *leaderSteering) leaderPriority() uint32 { return sr.priority.Load() }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/metasrv/metasrv/internal/sleep"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
-	"github.com/metasrv/metasrv/raftfsm/internal/mesh"
 )
 
 // Raft keeps a leader whose heartbeats arrive, even if its entries don't. Such a leader can't
@@ -114,7 +113,7 @@ func (sd *stepDownMonitor) bestSuccessor() (raft.ServerID, bool) {
 		if !slices.Contains(voters, string(id)) || link.GetState() == peerpb.LinkState_LINK_STATE_DOWN || !sd.monitor.mayHaveSpace(id) {
 			continue
 		}
-		switch position := mesh.PositionOf(sd.links.linksOf(string(id)), voters, sd.id); {
+		switch position := sd.links.positionWithout(string(id), sd.id); {
 		case position.Clean:
 			able = append(able, id)
 		case !position.Known:

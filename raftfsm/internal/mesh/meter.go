@@ -18,9 +18,11 @@ const (
 	LateMargin = 150 * time.Millisecond
 	// windowSize is the number of recent pings that count.
 	windowSize = 32
-	// A link is lossy from minLatePings late pings in the window, until at most one is left. They
-	// must be in minLateRuns separate runs, because one run is an outage or a longer route.
-	minLatePings, minLateRuns = 6, 3
+	// A link is lossy from minLosses losses in the window, until at most one is left. The late
+	// pings must be in minLateRuns separate runs, because one run is an outage or a longer route.
+	minLosses, minLateRuns = 6, 3
+	// A second retransmission comes after three times the wait for the first one.
+	secondLossFactor = 3
 	// minPings is the number of responses that a link needs to get a state.
 	minPings = 3
 	// downAfter is how long all pings must fail before a link is down.
@@ -30,7 +32,8 @@ const (
 // sample is the result of a ping. took is 0 if the ping has timed out.
 type sample struct {
 	took time.Duration
-	late bool
+	// losses is the least number of lost packets that explains took, up to 2.
+	losses int
 }
 
 // Meter has the recent pings of one link. The zero value is ready to use.
@@ -72,9 +75,15 @@ func (m *Meter) sortedTimes() (times []time.Duration) {
 // link may have delayed the ping, so a late one doesn't count.
 func (m *Meter) RecordResponse(took time.Duration, excused bool) {
 	m.failingSince, m.down = time.Time{}, false
-	fastest := m.Fastest()
-	late := fastest > 0 && took > fastest+LateMargin
-	m.add(sample{took: max(took, time.Microsecond), late: late && !excused})
+	s := sample{took: max(took, time.Microsecond)}
+	switch fastest := m.Fastest(); {
+	case excused || fastest == 0:
+	case took > fastest+secondLossFactor*(fastest+LateMargin):
+		s.losses = 2
+	case took > fastest+LateMargin:
+		s.losses = 1
+	}
+	m.add(s)
 }
 
 // RecordFailure records a ping that began at began, and has failed at now. A refused connection has
@@ -83,7 +92,7 @@ func (m *Meter) RecordFailure(began, now time.Time, timedOut bool) {
 	if m.failingSince.IsZero() {
 		m.failingSince = began
 		if timedOut {
-			m.add(sample{late: true})
+			m.add(sample{losses: 2})
 		}
 	}
 	m.down = now.Sub(m.failingSince) >= downAfter
@@ -92,27 +101,24 @@ func (m *Meter) RecordFailure(began, now time.Time, timedOut bool) {
 func (m *Meter) add(s sample) {
 	m.window = append(m.window, s)
 	m.window = m.window[max(0, len(m.window)-windowSize):]
-	late, runs := m.countLate()
-	m.lossy = late >= minLatePings && runs >= minLateRuns || m.lossy && late > 1
+	losses, runs := m.countLosses()
+	m.lossy = losses >= minLosses && runs >= minLateRuns || m.lossy && losses > 1
 }
 
-func (m *Meter) countLate() (late, runs int) {
+func (m *Meter) countLosses() (losses, runs int) {
 	for i, s := range m.window {
-		if !s.late {
-			continue
-		}
-		late++
-		if i == 0 || !m.window[i-1].late {
+		losses += s.losses
+		if s.losses > 0 && (i == 0 || m.window[i-1].losses == 0) {
 			runs++
 		}
 	}
-	return late, runs
+	return losses, runs
 }
 
 // NeedsSamples reports whether more pings would help: the link is new, or a recent ping was late.
 func (m *Meter) NeedsSamples() bool {
-	late, _ := m.countLate()
-	return m.failingSince.IsZero() && (late > 0 || len(m.window) < minPings)
+	losses, _ := m.countLosses()
+	return m.failingSince.IsZero() && (losses > 0 || len(m.window) < minPings)
 }
 
 // State returns how well the link works.

@@ -47,7 +47,8 @@ func TestStateOfALink(t *testing.T) {
 		{"one timeout", "...T", peerpb.LinkState_LINK_STATE_UP},
 		{"cut", "...TT", peerpb.LinkState_LINK_STATE_DOWN},
 		{"stopped", "...RRRRRR", peerpb.LinkState_LINK_STATE_DOWN},
-		{"back after outages", "...TTTT.TTTT.RRRR.TTTT.", peerpb.LinkState_LINK_STATE_UP},
+		{"back after outages", "...TTTT.RRRR.TTTT.RRRR.", peerpb.LinkState_LINK_STATE_UP},
+		{"repeated timeouts", "...T.T.T.", peerpb.LinkState_LINK_STATE_LOSSY},
 	} {
 		if got := measure(c.pings).State(); got != c.want {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)

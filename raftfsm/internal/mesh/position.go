@@ -24,15 +24,18 @@ type Position struct {
 	Majority time.Duration
 }
 
-// PositionOf summarizes a voter's links. voters has the ids of all voters. The voter's link to the
-// member without counts as down, unless without is empty.
-func PositionOf(links []*peerpb.Link, voters []string, without string) Position {
-	p := Position{Known: len(links) > 0}
+// Voters has the links that each voter has reported, by the voter's id.
+type Voters map[string][]*peerpb.Link
+
+// PositionOf summarizes the links of the voter id. Its link to the member without counts as down,
+// unless without is empty.
+func (voters Voters) PositionOf(id, without string) Position {
+	p := Position{Known: len(voters[id]) > 0}
 	needed := len(voters) / 2
 	var up, unmeasured int
 	var roundTrips []time.Duration
-	for _, l := range links {
-		if !slices.Contains(voters, l.GetMemberId()) {
+	for _, l := range voters[id] {
+		if _, votes := voters[l.GetMemberId()]; !votes {
 			continue
 		}
 		if l.GetRoundTripUs() > 0 {
@@ -43,7 +46,7 @@ func PositionOf(links []*peerpb.Link, voters []string, without string) Position 
 			p.Down++
 		case state == peerpb.LinkState_LINK_STATE_UNSPECIFIED:
 			unmeasured++
-		case state == peerpb.LinkState_LINK_STATE_LOSSY:
+		case state == peerpb.LinkState_LINK_STATE_LOSSY, voters.findsLossy(l.GetMemberId(), id):
 			p.Reached++
 		default:
 			p.Reached++
@@ -56,6 +59,14 @@ func PositionOf(links []*peerpb.Link, voters []string, without string) Position 
 		p.Majority = roundTrips[needed-1]
 	}
 	return p
+}
+
+// findsLossy reports whether the voter from finds its link to the member to lossy. Either end of a
+// link may notice that first.
+func (voters Voters) findsLossy(from, to string) bool {
+	return slices.ContainsFunc(voters[from], func(l *peerpb.Link) bool {
+		return l.GetMemberId() == to && l.GetState() == peerpb.LinkState_LINK_STATE_LOSSY
+	})
 }
 
 // ReachesMoreThan reports whether p surely reaches more voters than other. voters is their number.
