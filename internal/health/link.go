@@ -1,8 +1,6 @@
 package health
 
 import (
-	"strings"
-
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 )
 
@@ -25,12 +23,12 @@ func MemberLinkFaulty(id string, others []string, state peerpb.LinkState) Proble
 	fault, advice := "is down, although the members run", "Check the routes and the firewalls between them"
 	switch state {
 	case peerpb.LinkState_LINK_STATE_LOSSY:
-		fault, advice = "loses packets", "Check the network between them, and that none is short of CPU"
+		fault, advice = "loses packets", "Check their hosts for network errors, and for a shortage of CPU"
 	case peerpb.LinkState_LINK_STATE_STALLED:
 		fault, advice = "passes small packets, but no log entries", "Check the MTU on the way"
 	default:
 	}
-	return rowOf("faulty_member_link").problem("the link from member %s to %s %s", id, strings.Join(others, " and "), fault).
+	return rowOf("faulty_member_link").problem("the network between member %s and %s %s", id, nameAll("member", others, uint64(len(others))), fault).
 		ofMember(id).
 		inspect(advice, cmdListMembers)
 }

@@ -26,10 +26,10 @@ func TestLinkNotices(t *testing.T) {
 	}{
 		{"a member has failed", "ab=UP ac=DOWN ba=UP bc=DOWN", time.Minute, ""},
 		{"a member has just failed", "ab=UP ac=DOWN ba=UP bc=UP", 2 * time.Second, ""},
-		{"only the leader misses a member", "ab=UP ac=DOWN ba=UP bc=UP", time.Minute, "the link from member a to c is down, although the members run"},
-		{"two followers miss each other", "ab=UP ac=UP bc=DOWN cb=DOWN", 0, "the link from member b to c is down, although the members run"},
-		{"one host loses packets", "ac=LOSSY bc=LOSSY ca=LOSSY cb=UP", 0, "the link from member c to a and b loses packets"},
-		{"large packets are dropped", "ab=STALLED ba=UP", 0, "the link from member a to b passes small packets, but no log entries"},
+		{"only the leader misses a member", "ab=UP ac=DOWN ba=UP bc=UP", time.Minute, "the network between member a and member c is down, although the members run"},
+		{"two followers miss each other", "ab=UP ac=UP bc=DOWN cb=DOWN", 0, "the network between member b and member c is down, although the members run"},
+		{"one host loses packets", "ac=LOSSY bc=LOSSY ca=LOSSY cb=UP", 0, "the network between member c and members a and b loses packets"},
+		{"large packets are dropped", "ab=STALLED ba=UP", 0, "the network between member a and member b passes small packets, but no log entries"},
 	} {
 		members := membersAt("10.0.0.1:3002", "10.0.0.2:3002", "10.0.0.3:3002")
 		members[2].Silent = c.silentC

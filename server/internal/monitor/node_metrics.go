@@ -24,7 +24,7 @@ func newNodeCollector(node Member, ready func() bool) *nodeCollector {
 		return nodeMetric{prometheus.NewDesc("metasrv_"+name, help, nil, nil), value}
 	}
 	return &nodeCollector{node: node, ready: ready, metrics: []nodeMetric{
-		metric("raft_election_timeout_seconds", "Current election timeout. It is above --election-timeout while elections keep failing.",
+		metric("raft_election_timeout_seconds", "Current election timeout. It is above --election-timeout between far members, and while elections keep failing.",
 			func(s raftfsm.Status) float64 { return s.ElectionTimeout.Seconds() }),
 		metric("raft_term", "Current raft term.", func(s raftfsm.Status) float64 { return float64(s.Term) }),
 		metric("raft_applied_index", "Last raft index in the member's state.",
