@@ -107,6 +107,7 @@ func newSchedule(seed uint64) schedule {
 		s.kinds, s.duration = append(s.kinds, movingPartition), 2*s.duration
 	}
 	s.hasPriorities = s.leader < 0 && r.IntN(3) == 0
+	s.drawNetwork()
 	return s
 }
 
