@@ -64,7 +64,7 @@ func groupEquivalentNodes(nodes []*node, domains int) int {
 	groups := map[string]int{}
 	var key []byte
 	for _, n := range nodes {
-		key = binary.AppendVarint(binary.AppendVarint(key[:0], int64(n.zone)), int64(n.leaderRulePenalty))
+		key = binary.AppendVarint(binary.AppendVarint(key[:0], int64(n.zone)), int64(n.leaderPenalty))
 		for _, d := range n.domains {
 			if sizes[d] == 1 {
 				d = -1

@@ -8,9 +8,9 @@ import (
 // chooseLeaders picks the leader of each region, and moves it to the front of the region's
 // replicas.
 //
-// Each additional leader on a node costs more than the previous one. The cost depends first on the
-// leader placement rules, then on the node's leaders of this table, and then on all its leaders.
-// Leader counts are relative to the node's capacity.
+// Each additional leader on a node costs more than the previous one. The cost depends first on
+// recent failures and the leader placement rules, then on the node's leaders of this table, and
+// then on all its leaders. Leader counts are relative to the node's capacity.
 //
 // It starts with a greedy assignment, and improves it along augmenting paths while the cost falls.
 // On such a path, node a passes one leadership to b, b passes another to c, and so on. The costs
@@ -87,7 +87,7 @@ func (n *node) leaderCost(leaders int) int64 {
 	const tableFirst, rulesFirst = 1 << 20, 1 << 50
 	table := int64(2*leaders+1) * tableFirst
 	cluster := int64(min(2*(leaders+n.load.Leaders)+1, tableFirst))
-	return int64(n.leaderRulePenalty)*rulesFirst + (table+cluster)*fixedPointScale/n.inputs.weight
+	return int64(n.leaderPenalty)*rulesFirst + (table+cluster)*fixedPointScale/n.inputs.weight
 }
 
 // shiftLeader moves one leadership from the given node to the cheapest node reachable by a chain of

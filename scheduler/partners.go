@@ -96,7 +96,7 @@ func (t *tablePlacement) sharesTooMany(counts pairCounts, region []*node, i int)
 
 // canReplace reports whether n is as good a place for replica i of region as its current node.
 func canReplace(region []*node, i int, n *node) bool {
-	if n.leaderRulePenalty != region[i].leaderRulePenalty || slices.Contains(region, n) {
+	if n.leaderPenalty != region[i].leaderPenalty || slices.Contains(region, n) {
 		return false
 	}
 	for level := range n.domains {

@@ -180,10 +180,11 @@ type node struct {
 	replicas    int // replicas of this table
 	freeSlots   int // how many more replicas of this table fit into the capacity
 	leaders     int // leaders of this table
-	// leaderRulePenalty is 1 if a placement rule forbids leaders on the node, and otherwise 0.
-	leaderRulePenalty int
-	score             int64 // the policy's score for one more replica; the lowest is the best
-	jitter            int64 // the random part of score
+	// leaderPenalty is 2 if the node has recently failed, 1 if a placement rule forbids leaders on
+	// it, and otherwise 0.
+	leaderPenalty int
+	score         int64 // the policy's score for one more replica; the lowest is the best
+	jitter        int64 // the random part of score
 }
 
 func newTablePlacement(p Policy, d domainIndex, chosen []candidate, req Request, replicas int) *tablePlacement {
@@ -202,8 +203,10 @@ func newTablePlacement(p Policy, d domainIndex, chosen []candidate, req Request,
 		candidates[i] = node{
 			load: o.NodeLoad, index: i, rank: (i - first + len(chosen)) % len(chosen), location: location{domains: in, zone: zone}, freeSlots: req.freeReplicaSlots(o.NodeLoad),
 		}
-		if o.violates.HasAny(placement.LeaderRules) {
-			candidates[i].leaderRulePenalty = 1
+		if o.Unable {
+			candidates[i].leaderPenalty = 2
+		} else if o.violates.HasAny(placement.LeaderRules) {
+			candidates[i].leaderPenalty = 1
 		}
 		t.nodes[i] = &candidates[i]
 	}
@@ -269,8 +272,8 @@ func (t *tablePlacement) assign(n *node, used []int) {
 // compareForReplica orders a and b as hosts for the replica with the given index, best first. For
 // index 0, it prefers nodes that are allowed to lead.
 func (t *tablePlacement) compareForReplica(replica int, used []int, a, b *node) int {
-	if replica == 0 && a.leaderRulePenalty != b.leaderRulePenalty {
-		return a.leaderRulePenalty - b.leaderRulePenalty
+	if replica == 0 && a.leaderPenalty != b.leaderPenalty {
+		return a.leaderPenalty - b.leaderPenalty
 	}
 	return t.compare(used, a, b)
 }
