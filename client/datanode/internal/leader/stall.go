@@ -41,20 +41,24 @@ func isExcluded(r *metasrvpb.ReplicaConfig, advice *metasrvpb.HealthAdvice) bool
 	return slices.Contains(advice.GetExcludedNodeIds(), r.GetPeer().GetId()) || slices.Contains(advice.GetExcludedReplicaIds(), r.GetReplicaId())
 }
 
-// isDispensable reports whether all other followers are in sync and not excluded, and are enough
-// for writes. It is false for a learner, which must join to finish its procedure.
+// isDispensable reports whether all other followers are in sync, and are enough for writes. Several
+// excluded followers are dispensable only if two copies remain. It is false for a learner, which
+// must join to finish its procedure.
 func (f *Follower) isDispensable(advice *metasrvpb.HealthAdvice) bool {
 	remaining := uint32(1)
+	needed := f.l.config.GetMinInSyncReplicas()
 	for _, other := range f.l.followers {
 		switch c := other.config; {
 		case other == f || c.GetLearner():
-		case !c.GetInSync() || isExcluded(c, advice):
+		case isExcluded(c, advice):
+			needed = max(needed, 2)
+		case !c.GetInSync():
 			return false
 		default:
 			remaining++
 		}
 	}
-	return !f.config.GetLearner() && remaining >= f.l.config.GetMinInSyncReplicas()
+	return !f.config.GetLearner() && remaining >= needed
 }
 
 // hasStalled reports whether an in-sync follower has lagged for too long.
