@@ -62,6 +62,8 @@ type NodeStatus struct {
 	Unable string
 	// Fault is why the node can't serve although it sends heartbeats. Its Cause is 0 if it can.
 	Fault nodehealth.Finding
+	// Unsteady is true if the heartbeats of the running process have recently stopped for a time.
+	Unsteady bool
 	// Implausible describes the last discarded stat if the node persistently reports implausible
 	// values. Otherwise it is "".
 	Implausible string
@@ -145,6 +147,7 @@ func (t *Tracker) fillStatus(s *NodeStatus, record *storagepb.NodeRecord, now ti
 
 // addVerdict makes the scheduler avoid a suspect, and prefer other nodes during its probation.
 func (s *NodeStatus) addVerdict(v nodehealth.Verdict) {
+	s.Unsteady = v.IsUnsteady(s.ID)
 	switch s.Fault = v.Of(nodehealth.Party{Node: s.ID}); {
 	case s.Fault.Suspect, s.Fault.BlocksRequests():
 		s.Unable, s.Retry = s.Fault.String(), false

@@ -121,6 +121,7 @@ func (s *Session) HandleBeat(ctx context.Context, req *metasrvpb.HeartbeatReques
 	s.lastBeat = b
 	s.recordProtocolError(req, b)
 	s.recordHealth(b, req.GetHealth())
+	s.recordOutages(b, req)
 	s.recordHashes(b, req.GetHashes())
 	s.cfg.Tracker.storeTasks.Finish(s.stream, req.GetStoreTaskResults())
 	if b.DroppedStat != "" {

@@ -51,6 +51,8 @@ func exampleProblems() map[string][]health.Problem {
 		},
 		"CannotServe":           servingFaults(),
 		"LinksFail":             {health.LinksFail([]nodehealth.Link{{From: nodehealth.Caller{Node: 1}, To: 2}})},
+		"LinksFlap":             {health.LinksFlap([]nodehealth.Link{{From: nodehealth.Caller{Node: 1}, To: 2}})},
+		"OnProbation":           {onProbation(1), onProbation(1, 3), onProbation(3, 4)},
 		"RequestsFail":          {health.RequestsFail(2, nodehealth.FailingRegion{Frontend: "f1", Region: 1 << 42, Node: 1, Error: "no response"})},
 		"RequestCrashesNodes":   {health.RequestCrashesNodes([]nodehealth.CrashingRequest{{Frontend: "f1", Region: 1 << 42, Nodes: []metasrv.NodeID{1, 2}}})},
 		"MemberUnresponsive":    {health.MemberUnresponsive("m3", time.Minute)},
@@ -377,4 +379,14 @@ func kindsOfProblems(t *testing.T) (kinds []string) {
 		t.Fatal("package health has no problems")
 	}
 	return kinds
+}
+
+// onProbation returns the notice for some of the nodes 1 to 4. The nodes 3 and 4 are a zone.
+func onProbation(nodes ...metasrv.NodeID) health.Problem {
+	var findings []nodehealth.Finding
+	for _, id := range nodes {
+		findings = append(findings, nodehealth.Finding{Party: nodehealth.Party{Node: id}, Evidence: "its heartbeats have stopped repeatedly"})
+	}
+	all := []health.Datanode{{ID: 1, Addr: "a:1", Zone: "a"}, {ID: 2, Zone: "b"}, {ID: 3, Zone: "c"}, {ID: 4, Zone: "c"}}
+	return health.OnProbation(findings, all, time.Minute)
 }

@@ -34,6 +34,9 @@ type Reports struct {
 	Nodes    map[metasrv.NodeID]Node
 	// FrontendLinks has the datanodes that frontends can't reach.
 	FrontendLinks []Link
+
+	processes map[metasrv.NodeID]process
+	flaps     map[path]flap
 }
 
 // Node is what metasrv knows about a datanode that sends health reports.
@@ -77,12 +80,15 @@ func (n Node) discount(delay time.Duration) time.Duration {
 func Judge(previous Verdict, r Reports) Verdict {
 	v := Verdict{symptoms: map[Party]Finding{}, probations: map[Party]probation{}, avoided: map[metasrv.NodeID]bool{}}
 	networkSymptoms, links := r.networkSymptoms()
-	for _, f := range slices.Concat(r.storageSymptoms(), r.crashLoops(), networkSymptoms) {
+	v.flapping, v.FlappingLinks = r.judgeFlaps(previous.flapping)
+	for _, f := range slices.Concat(r.storageSymptoms(), r.crashLoops(), networkSymptoms, v.flapping.symptoms()) {
 		if worse, ok := v.symptoms[f.Party]; ok && worse.Cause <= f.Cause {
 			continue
 		}
 		before := previous.symptoms[f.Party]
-		f.Since, f.lastSeen, f.Suspect = cmp.Or(before.Since, r.Now), r.Now, before.Suspect
+		f.Since = cmp.Or(before.Since, r.Now)
+		f.lastSeen = cmp.Or(f.lastSeen, r.Now)
+		f.Suspect = before.Suspect
 		f.confirmed = before.confirmed || r.Now.Sub(f.Since) >= r.confirmTime(f.Cause)
 		v.symptoms[f.Party] = f
 	}
@@ -100,7 +106,7 @@ func Judge(previous Verdict, r Reports) Verdict {
 
 func (r Reports) confirmTime(c Cause) time.Duration {
 	switch c {
-	case StorageFails, CrashLoop:
+	case StorageFails, CrashLoop, Flapping:
 		return 0
 	case StorageSlow:
 		return max(slowConfirmTime, r.maxAge())
@@ -142,7 +148,7 @@ func (v *Verdict) carryOver(previous Verdict, now time.Time) {
 		}
 		if now.Sub(f.lastSeen) < wait {
 			v.symptoms[party] = f
-		} else if f.Suspect {
+		} else if f.Suspect && f.Cause != Flapping { // that finding includes its probation
 			length := min(max(minProbation, 2*lastProbation), maxProbation)
 			v.probations[party] = probation{now.Add(length), length}
 		}
@@ -164,7 +170,7 @@ func (v *Verdict) chooseSuspects(r Reports) {
 		switch isCommon := 2*affected[f.Cause] > nodes; {
 		case f.Cause == StoreUnreachable:
 			f.Suspect = f.lastSeen.Equal(r.Now) && v.isStoreReached(r, r.Nodes[f.Node].SharedStore)
-		case f.Cause == StorageFails, r.Nodes[f.Node].Drained:
+		case f.Cause == StorageFails, r.Nodes[f.Node].Drained, !v.FlapsUntil(f.Node).IsZero(): // judgeFlaps has its own limit
 			f.Suspect = true
 		case isCommon && !f.Suspect, !chosen[f.Node] && len(chosen) >= nodes/2:
 			f.Suspect = false

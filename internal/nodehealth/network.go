@@ -40,6 +40,10 @@ type Link struct {
 	Since time.Time
 }
 
+func byEnds(a, b Link) int {
+	return cmp.Or(cmp.Compare(a.To, b.To), cmp.Compare(a.From.Node, b.From.Node), cmp.Compare(a.From.Frontend, b.From.Frontend))
+}
+
 // isPinged reports whether n should respond to pings.
 func (r Reports) isPinged(n Node) bool { return r.isCurrent(n) && n.Report.GetPings() && !n.Stopping }
 
@@ -53,9 +57,7 @@ func (r Reports) silentLinks() []Link {
 			}
 		}
 	}
-	slices.SortFunc(links, func(a, b Link) int {
-		return cmp.Or(cmp.Compare(a.To, b.To), cmp.Compare(a.From.Node, b.From.Node), cmp.Compare(a.From.Frontend, b.From.Frontend))
-	})
+	slices.SortFunc(links, byEnds)
 	return slices.DeleteFunc(links, func(l Link) bool { return !r.isPinged(r.Nodes[l.To]) })
 }
 

@@ -35,6 +35,8 @@ type Registry struct {
 	mu        sync.Mutex
 	nodes     map[metasrv.NodeID]Node
 	frontends frontendReports
+	processes map[metasrv.NodeID]process
+	flaps     map[path]flap
 	// ring has the nodes that ping each other, sorted.
 	ring []metasrv.NodeID
 	// excludedNodes and excludedReplicas are part of each HealthAdvice.
@@ -45,7 +47,10 @@ type Registry struct {
 
 // NewRegistry returns an empty Registry. interval returns the current heartbeat interval.
 func NewRegistry(termStart time.Time, interval func() time.Duration) *Registry {
-	g := &Registry{interval: interval, termStart: termStart, nodes: map[metasrv.NodeID]Node{}, frontends: newFrontendReports()}
+	g := &Registry{
+		interval: interval, termStart: termStart, nodes: map[metasrv.NodeID]Node{}, frontends: newFrontendReports(),
+		processes: map[metasrv.NodeID]process{}, flaps: map[path]flap{},
+	}
 	g.verdict.Store(&Verdict{})
 	return g
 }
@@ -61,7 +66,7 @@ func (g *Registry) HasFaultyDisk(id metasrv.NodeID) bool {
 
 // reports returns the datanodes' reports, which are valid while g.mu is held.
 func (g *Registry) reports(now time.Time) Reports {
-	return Reports{Now: now, Interval: g.interval(), Nodes: g.nodes}
+	return Reports{Now: now, Interval: g.interval(), Nodes: g.nodes, processes: g.processes, flaps: g.flaps}
 }
 
 // RecordNode stores the heartbeat of a datanode. It sets n.UpSince and n.Restarts.
@@ -121,16 +126,20 @@ func (g *Registry) Update(now time.Time, paused bool) Verdict {
 	maps.DeleteFunc(g.nodes, func(_ metasrv.NodeID, n Node) bool { return now.Sub(n.ReportedAt) > retention })
 	g.frontends.expire(now)
 	g.forgetHarmlessDisconnects(now)
+	g.forgetOldOutages(now)
 	r := g.reports(now)
 	r.Nodes, r.FrontendLinks = maps.Clone(r.Nodes), g.frontends.silentLinks()
+	r.processes = maps.Clone(r.processes)
+	r.flaps = maps.Clone(r.flaps)
 	g.mu.Unlock()
 
 	v := Judge(g.Verdict(), r)
 	ring := slices.DeleteFunc(slices.Sorted(maps.Keys(r.Nodes)), func(id metasrv.NodeID) bool { return !r.isPinged(r.Nodes[id]) })
-	var nodes, replicas []uint64
+	nodes := v.flapping.excludedNodes()
+	var replicas []uint64
 	for _, f := range v.Findings {
 		switch {
-		case !f.Suspect || paused:
+		case !f.Suspect:
 		case f.Replica == 0 && (f.Cause == StorageSlow || f.Cause == StorageHangs || f.Cause == CrashLoop):
 			nodes = append(nodes, uint64(f.Node))
 		case f.Cause == StorageSlow:
@@ -152,8 +161,12 @@ func (g *Registry) Advice(id metasrv.NodeID) *metasrvpb.HealthAdvice {
 	advice := &metasrvpb.HealthAdvice{}
 	// A node that must give up its leaders needs successors, even slow ones.
 	n, isOwn := g.nodes[id], func(f Finding) bool { return f.Node == id }
-	if len(g.excludedNodes)+len(g.excludedReplicas) > 0 && !n.Stopping && !n.DiskFull && !slices.ContainsFunc(g.Verdict().Findings, isOwn) {
-		advice.ExcludedNodeIds, advice.ExcludedReplicaIds = g.excludedNodes, g.excludedReplicas
+	v := g.Verdict()
+	behindLinks := v.flapping.followers[id]
+	excludes := !g.paused && len(g.excludedNodes)+len(g.excludedReplicas)+len(behindLinks) > 0
+	if excludes && !n.Stopping && !n.DiskFull && !slices.ContainsFunc(v.Findings, isOwn) {
+		advice.ExcludedNodeIds = slices.Concat(g.excludedNodes, behindLinks)
+		advice.ExcludedReplicaIds = g.excludedReplicas
 	}
 	own, pings := slices.BinarySearch(g.ring, id)
 	if !pings {

@@ -14,7 +14,7 @@ import (
 type Cause int
 
 // An Unreachable node gets no requests. A CutOff node gets them, but has lost its links to other
-// datanodes.
+// datanodes. A Flapping node has had several outages, and may work at the moment.
 const (
 	StorageFails Cause = iota + 1
 	StorageHangs
@@ -23,6 +23,7 @@ const (
 	Unreachable
 	CutOff
 	StorageSlow
+	Flapping
 )
 
 // Party is a datanode, or one of its replicas if Replica is not 0.
@@ -38,7 +39,8 @@ type Finding struct {
 	Cause Cause
 	// Evidence describes the symptom for operators.
 	Evidence string
-	// Since and lastSeen are the first and the last judgment with the symptom.
+	// Since and lastSeen are the first and the last judgment with the symptom. For a flapping node,
+	// lastSeen is its latest outage.
 	Since, lastSeen time.Time
 	// Suspect is true if metasrv acts on the finding. A confirmed finding is no suspect if too many
 	// nodes have symptoms.
@@ -62,6 +64,8 @@ func (f Finding) String() string {
 		return fmt.Sprintf("node %d can't use its shared store: %s", f.Node, f.Evidence)
 	case CrashLoop:
 		return fmt.Sprintf("node %d keeps crashing: %s", f.Node, f.Evidence)
+	case Flapping:
+		return fmt.Sprintf("node %d is flapping: %s", f.Node, f.Evidence)
 	case Unreachable:
 		return fmt.Sprintf("node %d is unreachable: %s", f.Node, f.Evidence)
 	default:
@@ -69,8 +73,8 @@ func (f Finding) String() string {
 	}
 }
 
-// Lasted returns how long the symptom has been seen.
-func (f Finding) Lasted() time.Duration { return f.lastSeen.Sub(f.Since) }
+// Lasted returns how long the symptom has been seen. A probation after it doesn't count.
+func (f Finding) Lasted() time.Duration { return max(0, f.lastSeen.Sub(f.Since)) }
 
 // BlocksRequests reports whether requests to the party fail.
 func (f Finding) BlocksRequests() bool { return f.Cause != 0 && f.Cause <= Unreachable }
@@ -81,11 +85,14 @@ type Verdict struct {
 	Findings []Finding
 	// FailedLinks has the failed links between datanodes that no finding explains.
 	FailedLinks []Link
+	// FlappingLinks has the flapping links between datanodes that no finding explains.
+	FlappingLinks []Link
 
 	// symptoms also has the findings that are not confirmed yet.
 	symptoms   map[Party]Finding
 	probations map[Party]probation
 	avoided    map[metasrv.NodeID]bool
+	flapping   flapping
 }
 
 // probation is the time after a suspicion in which other parties are preferred.

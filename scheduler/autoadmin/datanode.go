@@ -150,6 +150,9 @@ func (b *balancer) updateAvailability(m *roundState, s heartbeat.NodeStatus) str
 	if why == "" && p.isFlapping(m.now) {
 		return reasonFlapping
 	}
+	if why == "" && s.Unsteady {
+		return reasonUnsteady
+	}
 	return why
 }
 

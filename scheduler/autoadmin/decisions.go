@@ -45,6 +45,7 @@ const (
 	reasonNotLive  = "is not live"
 	reasonFailing  = "lately could not do what it was told"
 	reasonFlapping = "has come back several times lately"
+	reasonUnsteady = "has just come back from an outage"
 )
 
 // advanceDecisions starts approved decisions and expires old ones. It reports whether any decision
@@ -142,7 +143,8 @@ func (l *Loop) recordWaitReason(ctx context.Context, d *metasrvpb.Decision, why 
 // unavailableReason returns why the source or target node of d is temporarily unavailable, or "".
 func (m *roundState) unavailableReason(d *metasrvpb.Decision) string {
 	for _, node := range []uint64{d.FromNodeId, d.ToNodeId} {
-		if why := m.exclusionReasons[metasrv.NodeID(node)]; why == reasonNotLive || why == reasonFailing || why == reasonFlapping {
+		switch why := m.exclusionReasons[metasrv.NodeID(node)]; why {
+		case reasonNotLive, reasonFailing, reasonFlapping, reasonUnsteady:
 			return fmt.Sprintf("node %d %s", node, why)
 		}
 	}

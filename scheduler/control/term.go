@@ -106,6 +106,9 @@ func Begin(ctx context.Context, cfg Config, number uint64, now func() state.Lead
 		return nil, err
 	}
 	t.Tracker.SetCounters(cfg.Counters)
+	if err := t.resumeProbations(time.Now()); err != nil {
+		return nil, err
+	}
 	t.Dispatcher = heartbeat.NewDispatcher(t.Tracker, router.NewIndexedRules(), t.Node, t.Node)
 	return t, nil
 }

@@ -39,6 +39,39 @@ func (t *Term) Downtime(s heartbeat.NodeStatus, now time.Time) time.Duration {
 	return t.Timers.Update(key, s.Record.GetIncarnation(), silence)
 }
 
+// probationMinVersion is the cluster version from which the probations of flapping nodes are
+// stored.
+const probationMinVersion = 6
+
+func probationKey(node uint64) timers.Key {
+	return timers.Key{Kind: storagepb.TimerKind_TIMER_KIND_NODE_FLAPPING, ID: node}
+}
+
+// updateProbationTimer keeps the rest of a flapping node's probation for the next metasrv leader.
+func (t *Term) updateProbationTimer(s heartbeat.NodeStatus, now time.Time) {
+	key := probationKey(uint64(s.ID))
+	if until := t.Tracker.Suspects().Verdict().FlapsUntil(s.ID); until.After(now) {
+		t.Timers.Update(key, s.Record.GetIncarnation(), until.Sub(now))
+	} else {
+		t.Timers.Stop(key)
+	}
+}
+
+// resumeProbations continues the stored probations of flapping nodes. The timers must be loaded.
+func (t *Term) resumeProbations(now time.Time) error {
+	records, err := heartbeat.Nodes(t.View())
+	if err != nil {
+		return err
+	}
+	for _, record := range records {
+		id := record.GetPeer().GetId()
+		if left := t.Timers.Take(probationKey(id), record.GetIncarnation()); left > 0 {
+			t.Tracker.Suspects().ResumeProbation(metasrv.NodeID(id), metasrv.Incarnation(record.GetIncarnation()), left, now)
+		}
+	}
+	return nil
+}
+
 // storeTimers keeps the stored timers up to date until ctx is cancelled.
 func (t *Term) storeTimers(ctx context.Context) {
 	for age := timerPeriod; Pause(ctx, timerPeriod); age += timerPeriod {
@@ -67,6 +100,9 @@ func (t *Term) storeTimersOnce(ctx context.Context, force bool) error {
 	}
 	for _, s := range nodes {
 		t.Downtime(s, now)
+		if view.ClusterVersion() >= probationMinVersion {
+			t.updateProbationTimer(s, now)
+		}
 	}
 	return t.Timers.Store(force, func(cmd *storagepb.Timers) error {
 		if view.ClusterVersion() < timers.MinVersion {

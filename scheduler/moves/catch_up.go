@@ -75,8 +75,8 @@ func (d *Loop) stuckReason(obs *clusterSnapshot, region *storagepb.RegionRecord,
 	id, node := metasrv.ReplicaID(r.ReplicaId), metasrv.NodeID(r.NodeId)
 	leader := observed.Replica(region, region.LeaderReplicaId)
 	queued := obs.CopiesTo(node).IsQueued(id)
-	if r.InSync || queued || !obs.Node(node).Live || leader == nil || obs.IsBlocked(r) || !obs.canCopyFrom(region, leader) {
-		delete(d.catchUps, id) // the replica is in sync, or can't copy rows now
+	if r.InSync || queued || !isNew && obs.IsHeldBack(region, r) || !obs.Node(node).Live || leader == nil || obs.IsBlocked(r) || !obs.canCopyFrom(region, leader) {
+		delete(d.catchUps, id) // the replica is in sync, is on probation, or can't copy rows now
 		return ""
 	}
 	if f := obs.Fault(region, r); isNew && f.Suspect && f.BlocksRequests() {
@@ -143,7 +143,7 @@ func describeLackOfRoom(f nodehealth.FailedCopy) string {
 // progress is not their fault.
 func (s *clusterSnapshot) canCopyFrom(region *storagepb.RegionRecord, leader *storagepb.ReplicaRecord) bool {
 	cause := s.Fault(region, leader).Cause
-	return s.IsReplicaAvailable(region, leader) && (cause == 0 || cause == nodehealth.StorageSlow)
+	return s.IsReplicaAvailable(region, leader) && (cause == 0 || cause == nodehealth.StorageSlow || cause == nodehealth.Flapping)
 }
 
 // faultDuration returns how long a finding has lasted, including earlier terms.

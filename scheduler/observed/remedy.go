@@ -135,6 +135,10 @@ func (u *RegionHealthCounter) remedyFor(region *storagepb.RegionRecord, r *stora
 	if u.cluster.Damage(r) != "" && u.condition(r) == router.Reachable { // it will never catch up
 		return remedyStep{kind: metasrvpb.RegionStep_REGION_STEP_ADD_REPLICA}
 	}
+	// A flapping node needs no start, and its follower no time to catch up.
+	if u.cluster.IsHeldBack(region, r) && slices.Contains([]router.Condition{router.Reachable, router.Silent, router.Failed}, u.condition(r)) {
+		return remedyStep{kind: metasrvpb.RegionStep_REGION_STEP_FIX_NODE, node: r.GetNodeId()}
+	}
 	// A follower can't catch up with a faulty leader.
 	if f := cmp.Or(u.cluster.Fault(region, r), u.cluster.LeaderFault(region)); f.Cause != 0 && u.condition(r) == router.Reachable {
 		return remedyStep{kind: metasrvpb.RegionStep_REGION_STEP_FIX_NODE, node: uint64(f.Node)}

@@ -39,6 +39,12 @@ func (c *Cluster) MaySucceed(region *storagepb.RegionRecord, r *storagepb.Replic
 	return r.GetReplicaId() != region.GetLeaderReplicaId() && !c.IsBlocked(r) && c.verdict.MaySucceed(partyOf(region, r), c.LeaderFault(region), c.Now)
 }
 
+// IsHeldBack reports whether the region leader keeps follower r out of sync, because r's node or
+// the link to it flaps.
+func (c *Cluster) IsHeldBack(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) bool {
+	return c.verdict.HoldsBack(LeaderNode(region), metasrv.NodeID(r.GetNodeId()))
+}
+
 // FailingRegions returns the regions in which the requests of frontends have long failed, although
 // the leader's node sends heartbeats. It omits blocked regions. Tracker must be set.
 func (c *Cluster) FailingRegions() map[metasrv.RegionID]nodehealth.FailingRegion {

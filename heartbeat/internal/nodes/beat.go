@@ -13,6 +13,9 @@ import (
 type HeartbeatSummary struct {
 	Arrived  time.Time
 	Sequence uint64
+	// Previous is when the node's previous heartbeat arrived, or zero for the first one in the
+	// term.
+	Previous time.Time
 	// HasAllReplicas is true if, after this request, the tracker has the node's complete replica
 	// list.
 	HasAllReplicas bool
@@ -62,8 +65,9 @@ func (t *Table) RecordBeat(now time.Time, s *Stream, lease LeaseKind, req *metas
 	if err := ns.checkStreamIsCurrent(s); err != nil {
 		return HeartbeatSummary{}, err
 	}
+	previous := ns.Arrivals.LastBeat
 	t.liveness.RecordHeartbeat(&ns.Arrivals, now, lease != NoLease)
-	b := HeartbeatSummary{Arrived: now, Sequence: req.GetSequence(), HasDigest: req.Digest != nil, NodeDigest: req.GetDigest()}
+	b := HeartbeatSummary{Arrived: now, Previous: previous, Sequence: req.GetSequence(), HasDigest: req.Digest != nil, NodeDigest: req.GetDigest()}
 	if repeated := s.checkSequence(req.GetSequence(), &ns.Reports.Anomalies); repeated {
 		b.Digest, b.Duplicate = ns.Reports.Digest, true
 		return b, nil

@@ -5,6 +5,7 @@ import (
 
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/internal/health"
+	"github.com/metasrv/metasrv/internal/nodehealth"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/scheduler/moves"
@@ -26,7 +27,8 @@ func datanodeCauses(t *control.Term, c *observed.Cluster, statuses []heartbeat.N
 			HasData: counts[uint64(s.ID)].Replicas > 0 || info.GetGroup() != "",
 		}
 		failed := s.State == metasrvpb.NodeState_NODE_STATE_DOWN || info.GetKeepsLeases() && c.Tracker.HasFailed(s.ID, c.Now)
-		if failed && !drained && !c.OmitsReplicaReport(uint64(s.ID)) {
+		flaps := s.Fault.Cause == nodehealth.Flapping && s.State != metasrvpb.NodeState_NODE_STATE_DOWN
+		if failed && !flaps && !drained && !c.OmitsReplicaReport(uint64(s.ID)) {
 			n.SilentSince = c.Now.Add(-t.Downtime(s, c.Now))
 			n.HasData = n.HasData || moves.CheckNoUnlistedData(c, s.Record) != nil
 		}

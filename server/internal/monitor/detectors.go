@@ -26,7 +26,7 @@ var (
 	noticeDetectors = []detector{
 		backupNotices, restoreNotices, limitNotices, purgeNotices, riskNotices,
 		nodeTLSNotices, rollbackNotices, servingNotices, zoneNotices, blockedNotices, copyNotices, dataVersionNotices, refusedSenderNotices,
-		loadNotices, schedulerNotices, tableChangeNotices,
+		flapNotices, loadNotices, schedulerNotices, tableChangeNotices,
 		linkNotices, membershipNotices, securityNotices, retentionNotices, expiryNotices,
 	}
 )

@@ -129,6 +129,7 @@ var clusterFaults = []fault{
 	{"other_incarnation", func(s *snapshot) {
 		s.refusedSenders = map[metasrv.NodeID][]*metasrvpb.IncarnationStamp{1: {{Incarnation: 9}}}
 	}},
+	{"flapping_link", func(s *snapshot) { s.verdict.FlappingLinks = []nodehealth.Link{{To: 2}} }},
 	{"implausible_stats", func(s *snapshot) { s.nodes[1].Implausible = "too many writes" }},
 	{"lease_too_short", func(s *snapshot) { s.pace.LeaderChangeTime = time.Minute }},
 	{"overloaded_node", func(s *snapshot) { s.overloads = []health.Problem{health.NodeOverloaded(health.Overload{Node: 1}, 0)} }},

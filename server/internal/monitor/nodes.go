@@ -20,7 +20,7 @@ import (
 func servingProblems(s *snapshot) (problems []health.Problem) {
 	byCause := map[nodehealth.Cause][]nodehealth.Finding{}
 	for _, f := range s.verdict.Findings {
-		if node, err := heartbeat.Node(s.view, f.Node); err == nil && node.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_DRAINED {
+		if node, err := heartbeat.Node(s.view, f.Node); err == nil && node.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_DRAINED && f.Cause != nodehealth.Flapping {
 			byCause[f.Cause] = append(byCause[f.Cause], f)
 		}
 	}
@@ -49,6 +49,31 @@ func servingNotices(s *snapshot) (notices []health.Problem) {
 	}
 	if links := s.verdict.FailedLinks; len(links) > 0 {
 		notices = append(notices, health.LinksFail(links))
+	}
+	return notices
+}
+
+// flapNotices returns one notice for the flapping datanodes, and one for the other flapping links.
+// Drained datanodes don't count.
+func flapNotices(s *snapshot) (notices []health.Problem) {
+	var all []health.Datanode
+	var findings []nodehealth.Finding
+	var left time.Duration
+	for _, n := range s.nodes {
+		if n.Role != metasrvpb.NodeRole_NODE_ROLE_DATANODE || n.Record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_DRAINED {
+			continue
+		}
+		all = append(all, health.Datanode{ID: n.ID, Addr: n.Record.GetPeer().GetAddr(), Zone: n.Record.GetInfo().GetLabels()["zone"]})
+		if n.Fault.Cause == nodehealth.Flapping {
+			findings = append(findings, n.Fault)
+			left = max(left, s.verdict.FlapsUntil(n.ID).Sub(s.now))
+		}
+	}
+	if len(findings) > 0 {
+		notices = append(notices, health.OnProbation(findings, all, left))
+	}
+	if links := s.verdict.FlappingLinks; len(links) > 0 {
+		notices = append(notices, health.LinksFlap(links))
 	}
 	return notices
 }

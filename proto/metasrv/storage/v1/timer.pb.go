@@ -36,6 +36,8 @@ const (
 	TimerKind_TIMER_KIND_PROCEDURE_STALLED TimerKind = 6
 	TimerKind_TIMER_KIND_REPLICA_STALLED   TimerKind = 7
 	TimerKind_TIMER_KIND_FRONTEND_SILENT   TimerKind = 8
+	// The datanode flaps. elapsed_ms is the rest of its probation. From cluster version 6 on.
+	TimerKind_TIMER_KIND_NODE_FLAPPING TimerKind = 9
 )
 
 // Enum value maps for TimerKind.
@@ -50,6 +52,7 @@ var (
 		6: "TIMER_KIND_PROCEDURE_STALLED",
 		7: "TIMER_KIND_REPLICA_STALLED",
 		8: "TIMER_KIND_FRONTEND_SILENT",
+		9: "TIMER_KIND_NODE_FLAPPING",
 	}
 	TimerKind_value = map[string]int32{
 		"TIMER_KIND_UNSPECIFIED":       0,
@@ -61,6 +64,7 @@ var (
 		"TIMER_KIND_PROCEDURE_STALLED": 6,
 		"TIMER_KIND_REPLICA_STALLED":   7,
 		"TIMER_KIND_FRONTEND_SILENT":   8,
+		"TIMER_KIND_NODE_FLAPPING":     9,
 	}
 )
 
@@ -220,7 +224,7 @@ const file_metasrv_storage_v1_timer_proto_rawDesc = "" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12 \n" +
 	"\vfingerprint\x18\x03 \x01(\x04R\vfingerprint\x12\x1d\n" +
 	"\n" +
-	"elapsed_ms\x18\x04 \x01(\x04R\telapsedMs*\x9b\x02\n" +
+	"elapsed_ms\x18\x04 \x01(\x04R\telapsedMs*\xb9\x02\n" +
 	"\tTimerKind\x12\x1a\n" +
 	"\x16TIMER_KIND_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aTIMER_KIND_DATANODE_SILENT\x10\x01\x12\x1a\n" +
@@ -230,7 +234,8 @@ const file_metasrv_storage_v1_timer_proto_rawDesc = "" +
 	"\x14TIMER_KIND_NODE_SLOW\x10\x05\x12 \n" +
 	"\x1cTIMER_KIND_PROCEDURE_STALLED\x10\x06\x12\x1e\n" +
 	"\x1aTIMER_KIND_REPLICA_STALLED\x10\a\x12\x1e\n" +
-	"\x1aTIMER_KIND_FRONTEND_SILENT\x10\bB?Z=github.com/metasrv/metasrv/proto/metasrv/storage/v1;storagepbb\x06proto3"
+	"\x1aTIMER_KIND_FRONTEND_SILENT\x10\b\x12\x1c\n" +
+	"\x18TIMER_KIND_NODE_FLAPPING\x10\tB?Z=github.com/metasrv/metasrv/proto/metasrv/storage/v1;storagepbb\x06proto3"
 
 var (
 	file_metasrv_storage_v1_timer_proto_rawDescOnce sync.Once

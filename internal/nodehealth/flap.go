@@ -1,0 +1,227 @@
+package nodehealth
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/metasrv/metasrv"
+)
+
+// MaxFlapProbation is the longest time from the last outage to the end of a probation.
+const MaxFlapProbation = 5 * time.Minute
+
+const (
+	// A path flaps from its flapFailures-th failure on, if less than flapWindow lies between two of
+	// them.
+	flapFailures, flapWindow = 3, 2 * time.Minute
+	// Its probation lasts minFlapProbation longer than it has flapped, up to MaxFlapProbation.
+	minFlapProbation = 30 * time.Second
+	// minOutage is how late a heartbeat or the response to a ping must be to count as an outage.
+	// For the heartbeat of an overloaded node, it is minOverloadedOutage.
+	minOutage, minOverloadedOutage = time.Second, 2 * time.Second
+	// maxFlapSilence is the silence after which a node counts as down, and not as flapping.
+	maxFlapSilence = time.Minute
+)
+
+// path leads from one datanode to another. If from is 0, it carries the heartbeats of to.
+type path struct{ from, to metasrv.NodeID }
+
+// flap is the latest series of outages of a path. An outage is a failure if heartbeats have
+// stopped, or if a region leader has given up a follower. Late pings alone may come from load.
+type flap struct {
+	// first and last are the first and the latest report of an outage.
+	first, last time.Time
+	// failures counts the outages that were failures. failedAt is the latest report of one.
+	failures int
+	failedAt time.Time
+	// until is the end of the probation, or zero.
+	until time.Time
+	// stalledWrites is true if region leaders have waited for a node whose heartbeats stop.
+	stalledWrites bool
+	// inherited is true if an earlier metasrv leader has begun the probation.
+	inherited bool
+}
+
+// withOutage returns f after a report of an outage. An outage may be reported many times.
+func (f flap) withOutage(began, now time.Time, isFailure bool) flap {
+	if began.Sub(f.last) > flapWindow {
+		f.first = now
+		f.failures = 0
+	}
+	if f.failures < flapFailures && began.Sub(f.failedAt) > flapWindow {
+		f.failures = 0
+	}
+	f.last = now
+	if isFailure {
+		if !began.Before(f.failedAt) {
+			f.failures++
+		}
+		f.failedAt = now
+	}
+	if f.failures >= flapFailures && f.steadyAt().After(f.until) {
+		f.until = f.steadyAt()
+	}
+	return f
+}
+
+// steadyAt returns when the path is trusted again, if it has no further outage.
+func (f flap) steadyAt() time.Time {
+	return f.last.Add(min(minFlapProbation+f.last.Sub(f.first), MaxFlapProbation))
+}
+
+// flapping is the verdict on the flaps.
+type flapping struct {
+	// nodes has the flapping datanodes.
+	nodes map[metasrv.NodeID]flappingNode
+	// followers has, for each datanode, the other ends of its flapping links.
+	followers map[metasrv.NodeID][]uint64
+	// unsteady has the datanodes whose heartbeats have had a recent outage.
+	unsteady map[metasrv.NodeID]bool
+}
+
+type flappingNode struct {
+	flap
+	evidence string
+}
+
+// judgeFlaps returns the nodes and the links that are on probation. links has only the links that
+// no flapping node explains.
+func (r Reports) judgeFlaps(previous flapping) (found flapping, links []Link) {
+	found = flapping{nodes: r.nodesWithFlappingHeartbeats(), followers: map[metasrv.NodeID][]uint64{}, unsteady: map[metasrv.NodeID]bool{}}
+	peers := r.peersWithOutages()
+	var paths []path
+	for p, f := range r.flaps {
+		if p.from != 0 && r.Now.Before(f.until) && r.wasHeard(p.from) && r.wasHeard(p.to) {
+			paths = append(paths, p)
+		}
+		if p.from == 0 && r.Now.Before(f.steadyAt()) {
+			found.unsteady[p.to] = true
+		}
+	}
+	// The longest probation comes first, and so becomes the probation of a blamed node.
+	slices.SortFunc(paths, func(a, b path) int {
+		return cmp.Or(r.flaps[b].until.Compare(r.flaps[a].until), cmp.Compare(a.to, b.to), cmp.Compare(a.from, b.from))
+	})
+	for _, p := range paths {
+		for _, id := range []metasrv.NodeID{p.to, p.from} {
+			_, isFound := found.nodes[id]
+			_, wasFound := previous.nodes[id]
+			if !isFound && (wasFound || isToBlame(id, peers) && len(found.nodes) < len(r.processes)/2) {
+				n := flappingNode{r.flaps[p], cmp.Or(previous.nodes[id].evidence, "its links to other datanodes have failed repeatedly")}
+				n.stalledWrites = true
+				found.nodes[id] = n
+			}
+		}
+	}
+	for _, p := range paths {
+		found.followers[p.from] = append(found.followers[p.from], uint64(p.to))
+		_, fromFlaps := found.nodes[p.from]
+		_, toFlaps := found.nodes[p.to]
+		if !fromFlaps && !toFlaps {
+			links = append(links, Link{Caller{Node: p.from}, p.to, r.flaps[p].first})
+		}
+	}
+	slices.SortFunc(links, byEnds)
+	return found, links
+}
+
+// wasHeard reports whether a node has sent a heartbeat within maxFlapSilence.
+func (r Reports) wasHeard(id metasrv.NodeID) bool {
+	return r.Now.Sub(r.processes[id].heardAt) <= maxFlapSilence
+}
+
+// mayLoseHeartbeats reports whether the heartbeats of a node flap, or will after one more failure.
+func (r Reports) mayLoseHeartbeats(id metasrv.NodeID) bool {
+	f := r.flaps[path{to: id}]
+	return f.failures >= flapFailures-1 || r.Now.Before(f.until)
+}
+
+// nodesWithFlappingHeartbeats returns the nodes whose heartbeats are on probation. If over half of
+// the nodes lose heartbeats, the fault is probably at the metasrv leader.
+func (r Reports) nodesWithFlappingHeartbeats() map[metasrv.NodeID]flappingNode {
+	affected := 0
+	for id := range r.processes {
+		if r.mayLoseHeartbeats(id) {
+			affected++
+		}
+	}
+	nodes := map[metasrv.NodeID]flappingNode{}
+	for p, f := range r.flaps {
+		switch {
+		case p.from != 0 || !r.Now.Before(f.until) || !r.wasHeard(p.to):
+		case f.inherited:
+			nodes[p.to] = flappingNode{f, "it has failed repeatedly, also under an earlier metasrv leader"}
+		case 2*affected <= len(r.processes):
+			nodes[p.to] = flappingNode{f, "its heartbeats have stopped repeatedly"}
+		}
+	}
+	return nodes
+}
+
+// peerSets has a set of other datanodes for each datanode.
+type peerSets map[metasrv.NodeID]map[metasrv.NodeID]bool
+
+func (s peerSets) add(id, peer metasrv.NodeID) {
+	if s[id] == nil {
+		s[id] = map[metasrv.NodeID]bool{}
+	}
+	s[id][peer] = true
+}
+
+// peersWithOutages returns the ends of the links with recent outages. It omits the nodes whose lost
+// heartbeats explain these outages.
+func (r Reports) peersWithOutages() peerSets {
+	isSteady := func(id metasrv.NodeID) bool { return r.wasHeard(id) && !r.mayLoseHeartbeats(id) }
+	peers := peerSets{}
+	for p := range r.flaps {
+		if p.from != 0 && isSteady(p.from) && isSteady(p.to) {
+			peers.add(p.from, p.to)
+			peers.add(p.to, p.from)
+		}
+	}
+	return peers
+}
+
+// isToBlame reports whether a node has outages with several peers that each have fewer such peers.
+func isToBlame(id metasrv.NodeID, peers peerSets) bool {
+	witnesses := 0
+	for peer := range peers[id] {
+		if len(peers[peer]) < len(peers[id]) {
+			witnesses++
+		}
+	}
+	return witnesses >= minWitnesses
+}
+
+// symptoms returns a finding for each flapping node.
+func (f flapping) symptoms() (found []Finding) {
+	for id, n := range f.nodes {
+		found = append(found, Finding{Party: Party{Node: id}, Cause: Flapping, Evidence: n.evidence, lastSeen: n.last})
+	}
+	return found
+}
+
+// excludedNodes returns the flapping nodes for which no region leader should wait, sorted.
+func (f flapping) excludedNodes() (nodes []uint64) {
+	for _, id := range slices.Sorted(maps.Keys(f.nodes)) {
+		if f.nodes[id].stalledWrites {
+			nodes = append(nodes, uint64(id))
+		}
+	}
+	return nodes
+}
+
+// FlapsUntil returns the end of the probation of a flapping node, or zero if the node doesn't flap.
+func (v Verdict) FlapsUntil(node metasrv.NodeID) time.Time { return v.flapping.nodes[node].until }
+
+// IsUnsteady reports whether the heartbeats of a node have recently stopped while its process ran.
+// Such a node may be about to flap.
+func (v Verdict) IsUnsteady(node metasrv.NodeID) bool { return v.flapping.unsteady[node] }
+
+// HoldsBack reports whether the region leaders on one node keep their followers on another node out
+// of sync, because that node or the link to it flaps.
+func (v Verdict) HoldsBack(leader, follower metasrv.NodeID) bool {
+	return v.flapping.nodes[follower].stalledWrites || slices.Contains(v.flapping.followers[leader], uint64(follower))
+}
