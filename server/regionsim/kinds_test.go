@@ -20,6 +20,7 @@ var kinds = append([]faultKind{
 	{name: "pause", make: (*fault).sleepingNode},
 	{name: "deaf", make: (*fault).partitionedNode},
 	{name: "severed", make: (*fault).severedNodes},
+	{name: "flapping-zone", make: (*fault).flappingZone},
 	{name: "slow-open", make: (*fault).slowOpening},
 	{name: "full", make: (*fault).fullDisk},
 	{name: "read-only", make: (*fault).readOnlyDisk},

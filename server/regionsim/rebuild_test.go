@@ -192,6 +192,7 @@ func (c *cluster) hasOldAddress() bool {
 // live nodes can take, and no procedure is running.
 func (c *cluster) checkHealed() {
 	c.heal()
+	c.awaitEndOfProbations()
 	c.mu.Lock()
 	limit := c.longestLease() + healLimit
 	c.mu.Unlock()

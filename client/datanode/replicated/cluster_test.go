@@ -66,6 +66,8 @@ type cluster struct {
 	t      *testing.T
 	net    memnet.Net
 	member *server.Server
+	// otherMembers has the client addresses of further members.
+	otherMembers []string
 	// nodesMu guards nodes for goroutines other than the test's.
 	nodesMu sync.Mutex
 	nodes   []*node
@@ -130,24 +132,29 @@ func simulateNewCluster(t *testing.T, k kind, test func(t *testing.T, c *cluster
 		c := &cluster{t: t}
 		c.run = k(c)
 		c.member = membertest.Start(t, c.memberConfig())
-		for range 3 {
-			c.newNode()
-		}
-		for _, n := range c.nodes {
-			c.start(n)
-		}
-		defer func() {
-			for _, n := range c.nodes {
-				c.kill(n)
-			}
-		}()
-		own := c.clientConfig(c.net.Host(frontendHost))
-		var err error
-		c.Client, err = newClient(own, own.DialOptions, true)
-		c.must(err)
-		defer c.Close()
-		test(t, c)
+		c.runWithNodes(test)
 	})
+}
+
+// runWithNodes starts the datanodes and the frontend, and runs a test.
+func (c *cluster) runWithNodes(test func(t *testing.T, c *cluster)) {
+	for range 3 {
+		c.newNode()
+	}
+	for _, n := range c.nodes {
+		c.start(n)
+	}
+	defer func() {
+		for _, n := range c.nodes {
+			c.kill(n)
+		}
+	}()
+	own := c.clientConfig(c.net.Host(frontendHost))
+	var err error
+	c.Client, err = newClient(own, own.DialOptions, true)
+	c.must(err)
+	defer c.Close()
+	test(c.t, c)
 }
 
 func runnerOf[M StateMachine](newMachine func(datanode.ReplicaInfo) M) func(context.Context, Config) error {
@@ -164,7 +171,10 @@ func (c *cluster) must(err error) {
 }
 
 func (c *cluster) clientConfig(host *memnet.Host) client.Config {
-	return client.Config{Endpoints: []string{memberHost + ":1"}, DialOptions: []grpc.DialOption{grpc.WithContextDialer(host.Dial), grpc.WithTransportCredentials(insecure.NewCredentials())}}
+	return client.Config{
+		Endpoints:   append([]string{memberHost + ":1"}, c.otherMembers...),
+		DialOptions: []grpc.DialOption{grpc.WithContextDialer(host.Dial), grpc.WithTransportCredentials(insecure.NewCredentials())},
+	}
 }
 
 func (c *cluster) start(n *node) {
@@ -293,18 +303,25 @@ func (c *cluster) wantOnEachNode(want string) {
 	c.t.Helper()
 	time.Sleep(3 * time.Second)
 	for _, n := range c.nodes {
-		c.awaitRepaired()
-		if leader, _ := c.rolesOfFirstRegion(); leader != n {
-			transfer := &metasrvpb.TransferRegionLeader{RegionId: uint64(c.firstRegion("t")), ToNodeId: uint64(n.id)}
-			resp, err := c.Metasrv().Cluster().StartProcedure(c.t.Context(), &metasrvpb.StartProcedureRequest{
-				Procedure: &metasrvpb.StartProcedureRequest_TransferRegionLeader{TransferRegionLeader: transfer},
-			})
-			c.await(resp.GetProcedure(), err)
-		}
+		c.moveLeaderTo(n)
 		if got, err := c.Read(c.t.Context(), "t", "k", nil); string(got) != want {
 			c.t.Errorf("node %d has %q (%v), want %s", n.id, got, err, want)
 		}
 	}
+}
+
+// moveLeaderTo lets n lead the only region.
+func (c *cluster) moveLeaderTo(n *node) {
+	c.t.Helper()
+	c.awaitRepaired()
+	if leader, _ := c.rolesOfFirstRegion(); leader == n {
+		return
+	}
+	transfer := &metasrvpb.TransferRegionLeader{RegionId: uint64(c.firstRegion("t")), ToNodeId: uint64(n.id)}
+	resp, err := c.Metasrv().Cluster().StartProcedure(c.t.Context(), &metasrvpb.StartProcedureRequest{
+		Procedure: &metasrvpb.StartProcedureRequest_TransferRegionLeader{TransferRegionLeader: transfer},
+	})
+	c.await(resp.GetProcedure(), err)
 }
 
 // awaitRepaired is awaitInSync, and then waits for the end of all procedures.
