@@ -96,6 +96,9 @@ func (f *faultInjector) checkRebuildAvoidsFullDisk(ctx context.Context, r *rand.
 			f.out.Print("recovery phase: every region got its replicas back after %s%s", time.Since(died).Round(100*time.Millisecond), f.describeLastingFaults())
 			return nil
 		}
+		if f.hasProbation(ctx) {
+			paused = max(paused, min(time.Since(died), maxProbation))
+		}
 		if within := paused + rebuildTimeout + f.slack; time.Since(died) > within {
 			return fmt.Errorf("%s: not rebuilt within %s%s: %s\n%s", f.origin(), within, f.describeLastingFaults(), reason, f.describeNodes(ctx))
 		}

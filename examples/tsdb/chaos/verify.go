@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"sort"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -21,6 +22,9 @@ import (
 
 // settleTimeout is how long the cluster may take to recover completely after the last fault.
 const settleTimeout = 90 * time.Second
+
+// maxProbation is how long metasrv avoids a flapping datanode after its last outage, at most.
+const maxProbation = 5 * time.Minute
 
 // listRegions returns metasrv's description of all regions.
 func (c *chaosRun) listRegions(ctx context.Context) ([]*metasrvpb.RegionInfo, error) {
@@ -43,6 +47,7 @@ func leaderOf(r *metasrvpb.RegionInfo) *metasrvpb.Replica {
 // leader and all of its replicas in sync, and no procedure may be running.
 func (c *chaosRun) awaitFullRecovery(ctx context.Context) error {
 	began := time.Now()
+	var probation time.Duration
 	for {
 		reason := c.whyNotRecovered(ctx)
 		if reason == "" {
@@ -52,13 +57,25 @@ func (c *chaosRun) awaitFullRecovery(ctx context.Context) error {
 		if err := c.cluster.CheckRunning(); err != nil {
 			return err
 		}
-		if within := settleTimeout + c.slack; time.Since(began) > within {
+		if c.hasProbation(ctx) {
+			probation = min(time.Since(began), maxProbation)
+		}
+		if within := probation + settleTimeout + c.slack; time.Since(began) > within {
 			return fmt.Errorf("%s: not whole again %s after the last fault: %s", c.origin(), within, reason)
 		}
 		if !loadgen.Sleep(ctx, 200*time.Millisecond) {
 			return ctx.Err()
 		}
 	}
+}
+
+// hasProbation reports whether repeated faults have put a datanode or a link on probation. Its
+// followers then stay out of sync, and it gets no replicas.
+func (c *chaosRun) hasProbation(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	health, _ := c.client.Cluster().GetHealth(ctx, &metasrvpb.GetHealthRequest{}) // the caller asks again
+	return slices.ContainsFunc(health.GetNotices(), func(text string) bool { return strings.Contains(text, " flapping") })
 }
 
 // whyNotRecovered returns the first reason why the cluster has not fully recovered, or "".
