@@ -40,8 +40,26 @@ func (c *conn) Close() error {
 	return nil
 }
 
-func (c *conn) LocalAddr() net.Addr  { return address(c.local) }
+func (c *conn) LocalAddr() net.Addr  { return localAddress{address(c.local), c} }
 func (c *conn) RemoteAddr() net.Addr { return address(c.remote) }
+
+// localAddress leads to the counters of a connection, as the address of a socket does.
+type localAddress struct {
+	address
+	conn *conn
+}
+
+// Counters returns the sent bytes that have arrived, the sent bytes that have not, and the received
+// bytes.
+func (a localAddress) Counters() (acked, queued, received uint64) {
+	c := a.conn
+	c.net.mu.Lock()
+	defer c.net.mu.Unlock()
+	if !c.in.link.held { // or else the acknowledgements are lost
+		c.out.ackedBytes = c.out.arrivedBytes()
+	}
+	return c.out.ackedBytes, c.out.sentBytes - c.out.ackedBytes, c.in.arrivedBytes()
+}
 
 func (c *conn) SetDeadline(t time.Time) error {
 	return errors.Join(c.SetReadDeadline(t), c.SetWriteDeadline(t))
@@ -74,6 +92,9 @@ type pipe struct {
 	// earlier data.
 	unsent [][]byte
 	paused bool
+	// sentBytes counts all data that the pipe has accepted. ackedBytes is the part that the
+	// sender has last seen arrive.
+	sentBytes, ackedBytes uint64
 	// lastArrival is the arrival time of the latest chunk. Later chunks arrive after it.
 	lastArrival                 time.Time
 	readDeadline, writeDeadline time.Time
@@ -117,7 +138,20 @@ func (p *pipe) closeRead() {
 func (p *pipe) send(data []byte) {
 	p.unsent = append(p.unsent, data)
 	p.bytes += len(data)
+	p.sentBytes += uint64(len(data))
 	p.transmit()
+}
+
+// arrivedBytes counts the data that has been read, or could be read now.
+func (p *pipe) arrivedBytes() uint64 {
+	arrived := p.sentBytes - uint64(p.bytes)
+	for _, c := range p.chunks {
+		if p.link.held || c.arrival.After(time.Now()) {
+			break
+		}
+		arrived += uint64(len(c.data))
+	}
+	return arrived
 }
 
 // deliver lets data arrive after the given time, and after all earlier data.
