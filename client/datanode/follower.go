@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/client/datanode/internal/leader"
+	"github.com/metasrv/metasrv/client/internal/transfer"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -30,6 +31,8 @@ type Follower struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	wake   chan struct{}
+	// meter follows the calls of CatchUp.
+	meter transfer.Meter
 }
 
 // Progress is what a region leader knows about a Follower.
@@ -73,7 +76,7 @@ func (f *Follower) Progress() Progress {
 // startFollower starts to send the log to a replica. l.mu is held.
 func startFollower(l *leadership, core *leader.Follower) *Follower {
 	f := &Follower{l: l, core: core, id: core.ID(), wake: make(chan struct{}, 1)}
-	f.ctx, f.cancel = context.WithCancel(l.ctx)
+	f.ctx, f.cancel = context.WithCancel(transfer.WithMeter(l.ctx, &f.meter))
 	l.region.m.spawn(f.run)
 	return f
 }

@@ -90,6 +90,9 @@ func (l *leadership) stepLocked(event func()) leader.Output {
 	}
 	for _, f := range out.Lagging {
 		l.region.m.pings.Watch(f.Peer())
+		if l.followers[f].meter.Advanced() {
+			f.Transfer(time.Now())
+		}
 	}
 	if out.Verified {
 		l.region.verified.Store(true)

@@ -25,6 +25,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/internal/transfer"
 	"github.com/metasrv/metasrv/internal/dial"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -156,6 +157,7 @@ func (p *Pool) open(to Node, old *conn) (c *conn, err error) {
 	// Use the passthrough scheme, so that the dialer receives the host name unresolved. The dialer
 	// needs the name to verify the node's certificate.
 	c.ClientConn, err = grpc.NewClient("passthrough:///"+to.Addr, append(options,
+		transfer.DialOption(),
 		client.Addressee{Cluster: p.config.Cluster, Node: to.ID}.DialOption(),
 		grpc.WithDefaultCallOptions(grpc.OnFinish(func(err error) {
 			if !client.IsWrongNode(err) {

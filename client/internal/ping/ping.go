@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/metasrv/metasrv/client/internal/transfer"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -34,8 +35,11 @@ type node struct {
 	peer              *metasrvpb.Peer
 	watchedAt, sentAt time.Time
 	waiting           bool
-	// silentSince is when the first ping without a response was sent, or zero.
+	// silentSince is when the first ping without a response was sent or last advanced, or
+	// zero.
 	silentSince time.Time
+	// meter follows the ping, which may queue behind large requests.
+	meter transfer.Meter
 }
 
 // Watch has a datanode pinged for the next seconds.
@@ -59,6 +63,9 @@ func (m *Monitor) Round(ctx context.Context, work *sync.WaitGroup, ping func(con
 	defer m.mu.Unlock()
 	maps.DeleteFunc(m.nodes, func(_ uint64, n *node) bool { return time.Since(n.watchedAt) > watchTime })
 	for _, n := range m.nodes {
+		if n.waiting && n.meter.Advanced() {
+			n.silentSince = time.Now()
+		}
 		if n.waiting || time.Since(n.sentAt) < interval {
 			continue
 		}
@@ -66,7 +73,7 @@ func (m *Monitor) Round(ctx context.Context, work *sync.WaitGroup, ping func(con
 		n.silentSince = cmp.Or(n.silentSince, n.sentAt)
 		peer := n.peer
 		work.Go(func() {
-			limited, cancel := context.WithTimeout(ctx, timeout)
+			limited, cancel := context.WithTimeout(transfer.WithMeter(ctx, &n.meter), timeout)
 			defer cancel()
 			m.record(n, ping(limited, peer))
 		})

@@ -23,6 +23,9 @@ const (
 	// sendTimeout is the timeout of one Replicate RPC. It can be long, because keepalive detects a
 	// hung follower, and a slow follower is removed from the in-sync set.
 	sendTimeout = 2 * time.Minute
+	// minSendRate gives a large message extra time, in bytes a second. Otherwise a slow link could
+	// never carry it.
+	minSendRate = 16 << 10
 	// maxThrottleDelay caps how long the copy rate limit may delay one message. Otherwise one large
 	// write could wait so long that metasrv abandons the learner as stalled.
 	maxThrottleDelay = 30 * time.Second
@@ -138,7 +141,8 @@ func (f *sender) sendRecords(ctx context.Context, previous store.Position, recor
 	if err != nil {
 		return nil, hint, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
+	size := recordsSize(records)
+	ctx, cancel := context.WithTimeout(ctx, sendTimeout+time.Duration(size/minSendRate)*time.Second)
 	defer cancel()
 	began := time.Now()
 	response, err := c.Replicate(ctx, &tsdbpb.ReplicateRequest{
@@ -147,7 +151,7 @@ func (f *sender) sendRecords(ctx context.Context, previous store.Position, recor
 		EpochStart: state.EpochStart, CommittedSeq: f.Committed,
 	})
 	if len(records) > 0 && (err == nil || ctx.Err() != nil) {
-		f.sizer.observe(recordsSize(records), time.Since(began))
+		f.sizer.observe(size, time.Since(began))
 	}
 	f.readsSparseRows = response.GetReadsSparseRows()
 	if !response.GetMatched() {

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/internal/transfer"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
@@ -36,7 +37,8 @@ type Client struct {
 	links map[*grpc.ClientConn]*link
 }
 
-// NewClient returns a Client whose calls end after one or two timeouts. If streamMethod is empty,
+// NewClient returns a Client whose calls end after one or two timeouts, plus the time that a large
+// request may need on the slowest link. If streamMethod is empty,
 // all calls are unary. The caller must close the Client.
 func NewClient(unaryMethod, streamMethod string, timeout time.Duration) *Client {
 	c := &Client{unaryMethod: unaryMethod, streamMethod: streamMethod, timeout: timeout, links: map[*grpc.ClientConn]*link{}}
@@ -54,7 +56,8 @@ func (c *Client) Close() {
 
 // Invoke is like a unary call, but the server doesn't see the deadline or the end of ctx.
 func (c *Client) Invoke(ctx context.Context, conn *grpc.ClientConn, request, response proto.Message) error {
-	if l := c.linkOf(conn); l != nil && proto.Size(request) <= maxCallBytes {
+	size := proto.Size(request)
+	if l := c.linkOf(conn); l != nil && size <= maxCallBytes {
 		data, err := proto.MarshalOptions{UseCachedSize: true}.Marshal(request)
 		if err == nil {
 			data, err = l.call(ctx, data)
@@ -66,7 +69,7 @@ func (c *Client) Invoke(ctx context.Context, conn *grpc.ClientConn, request, res
 			return err
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	ctx, cancel := context.WithTimeout(ctx, c.timeout+transfer.MaxTime(size))
 	defer cancel()
 	return conn.Invoke(ctx, c.unaryMethod, request, response, grpc.StaticMethod())
 }
@@ -91,6 +94,7 @@ func (c *Client) setLink(conn *grpc.ClientConn, l *link) {
 
 func (c *Client) run(conn *grpc.ClientConn) {
 	l := &link{calls: make(chan *datanodepb.Call, maxCalls), waiting: map[uint64]chan *datanodepb.Call{}}
+	l.meter.Streams = true
 	err := c.receive(conn, l)
 	c.setLink(conn, nil)
 	l.end(status.Error(codes.Unavailable, status.Convert(err).Message()))
@@ -111,7 +115,7 @@ func (c *Client) receive(conn *grpc.ClientConn, l *link) error {
 		defer cancel()
 		l.watch(ctx, c.timeout)
 	})
-	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, c.streamMethod)
+	stream, err := conn.NewStream(transfer.WithMeter(ctx, &l.meter), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, c.streamMethod)
 	if err == nil {
 		err = stream.RecvMsg(&datanodepb.Calls{})
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	statuspb "google.golang.org/genproto/googleapis/rpc/status"
@@ -11,12 +12,16 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/metasrv/metasrv/client/internal/transfer"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
 // link has the open calls of one stream.
 type link struct {
 	calls chan *datanodepb.Call
+	// meter follows the stream. openBytes is the size of all open calls.
+	meter     transfer.Meter
+	openBytes atomic.Int64
 
 	mu     sync.Mutex
 	lastID uint64
@@ -31,6 +36,11 @@ func (l *link) call(ctx context.Context, request []byte) ([]byte, error) {
 	if err := cmp.Or(status.FromContextError(ctx.Err()).Err(), l.register(call, result)); err != nil {
 		l.deliver(call)
 		return nil, err
+	}
+	if m := transfer.MeterOf(ctx); m != nil {
+		m.Join(&l.meter, int(l.openBytes.Add(int64(len(request)))))
+		defer l.openBytes.Add(-int64(len(request)))
+		defer m.Leave()
 	}
 	for calls := l.calls; ; calls = nil {
 		select {

@@ -49,9 +49,13 @@ type Follower struct {
 	excluded bool
 	// disconnected is true from a broken connection until the next Ack.
 	disconnected bool
-	// stalledFor is how long the follower has lagged without progress. stableFor is the time since
-	// its last failure, and silentFor since its last Ack.
+	// stalledFor is how long the follower has lagged without storing more. stableFor is the time
+	// since its last failure, and silentFor since its last Ack.
 	stalledFor, stableFor, silentFor time.Duration
+	// transferredFor is the part of stalledFor that has passed until transferredAt, when a request
+	// last advanced through the network.
+	transferredFor time.Duration
+	transferredAt  time.Time
 }
 
 // ID returns the follower's replica id.
@@ -194,6 +198,7 @@ func (f *Follower) acknowledge(ack *datanodepb.Ack, at time.Time) (news bool) {
 	news = !f.matchKnown || match != f.match || f.probesAnswered < f.probesSent || ack.GetSchemaVersion() > f.schemaVersion
 	if match.Seq > f.match.Seq || match.Seq >= f.l.last {
 		f.stalledFor = 0
+		f.transferredFor = 0
 	}
 	f.match = match
 	f.matchKnown = true

@@ -25,7 +25,8 @@ type Output struct {
 	// Added and Removed have the followers whose senders must start and stop. The senders of Send
 	// must call BeginSend again.
 	Added, Removed, Send []*Follower
-	// Lagging has the followers whose nodes are worth a ping.
+	// Lagging has the followers whose nodes are worth a ping. Each needs a Transfer if its request
+	// has advanced.
 	Lagging []*Follower
 	// Changed is true if waiting requests must be polled again.
 	Changed bool

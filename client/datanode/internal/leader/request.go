@@ -89,12 +89,22 @@ func (r *Request) mayWait(now Now, timeout time.Duration) bool {
 	return !r.Canceled && now.Time.Before(r.Deadline)
 }
 
-// awaitFollowers returns nil if done is true for all required followers. After the timeout, it
-// returns an ErrFollowerFailed that names the others.
+// extendDeadline lets the timeout of a waiting step begin at the given time, if that is later.
+func (r *Request) extendDeadline(from time.Time, timeout time.Duration) {
+	if end := from.Add(timeout); !r.Deadline.IsZero() && end.After(r.Deadline) {
+		r.Deadline = end
+	}
+}
+
+// awaitFollowers returns nil if done is true for all required followers. After the timeout without
+// a transfer to the others, it returns an ErrFollowerFailed that names them.
 func (l *Leader) awaitFollowers(r *Request, now Now, timeout time.Duration, done func(*Follower) bool) error {
 	waits := false
 	for _, f := range l.followers {
-		waits = f.required() && !done(f) || waits // done may start a probe
+		if f.required() && !done(f) { // done may start a probe
+			waits = true
+			r.extendDeadline(f.transferredAt, timeout)
+		}
 	}
 	if !waits {
 		return nil

@@ -13,6 +13,8 @@ const (
 	StallTimeout = 1500 * time.Millisecond
 	// disconnectTimeout replaces it for a follower whose process has probably ended.
 	disconnectTimeout = 300 * time.Millisecond
+	// maxTransferTime is how long writes wait for a follower whose request keeps advancing.
+	maxTransferTime = 2 * time.Minute
 	// ProbeInterval is how often one follower on each quiet node is probed, on at most maxProbes
 	// nodes.
 	ProbeInterval = time.Second
@@ -35,6 +37,15 @@ func (l *Leader) Tick(elapsed time.Duration, advice *metasrvpb.HealthAdvice) (st
 		stalled = stalled || f.hasStalled()
 	}
 	return stalled && l.pendingChange == nil
+}
+
+// Transfer notes that the request to f has advanced through the network. So f has not stalled, and
+// the requests that wait for f get their time anew.
+func (f *Follower) Transfer(now time.Time) {
+	if f.stalledFor <= maxTransferTime {
+		f.transferredFor = f.stalledFor
+		f.transferredAt = now
+	}
 }
 
 func isExcluded(r *metasrvpb.ReplicaConfig, advice *metasrvpb.HealthAdvice) bool {
@@ -67,13 +78,13 @@ func (f *Follower) hasStalled() bool {
 		return false
 	}
 	hopeless := f.excluded || f.nodeSilent && f.err != nil || f.isGone()
-	return f.stalledFor > StallTimeout+f.l.gracePeriod || hopeless && !f.idle()
+	return f.stalledFor-f.transferredFor > StallTimeout+f.l.gracePeriod || hopeless && !f.idle()
 }
 
 // isGone reports whether f is disconnected, while other followers have the whole log. Without them,
 // the leader itself may be cut off.
 func (f *Follower) isGone() bool {
-	if !f.disconnected || f.stalledFor <= disconnectTimeout || !f.isDispensable(nil) {
+	if !f.disconnected || f.stalledFor-f.transferredFor <= disconnectTimeout || !f.isDispensable(nil) {
 		return false
 	}
 	return slices.ContainsFunc(f.l.followers, func(other *Follower) bool { return other.config.GetInSync() && other.idle() && other.err == nil })

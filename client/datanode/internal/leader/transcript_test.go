@@ -229,10 +229,14 @@ func (s *transcript) tick(e *event) {
 	advice := &metasrvpb.HealthAdvice{ExcludedNodeIds: e.list("exclude")}
 	diskFails, probeNodes := e.has("disk-fails"), e.has("probe-nodes")
 	probes := int(e.number("probes", 16))
+	transfers := e.list("transfer")
 	for left := cmp.Or(e.duration("for"), tickInterval); left > 0; left -= tickInterval {
 		s.clock.Time = s.clock.Time.Add(tickInterval)
 		s.fireTimers()
 		stalled := s.Tick(tickInterval, advice)
+		for _, id := range transfers {
+			s.follower(id).Transfer(s.clock.Time)
+		}
 		s.Reconcile(s.clock, stalled && !diskFails, &Budget{Joins: 16, Probes: probes})
 		s.settle()
 	}
