@@ -73,6 +73,8 @@ type Request struct {
 	state failure
 	// throttled means that the limit of the table has refused the last attempt.
 	throttled bool
+	// timesOut means that an attempt fails by itself once its bytes stop flowing.
+	timesOut bool
 }
 
 // NewRequest returns a Request for a caller with its own retries. The caller must end it.
@@ -187,6 +189,9 @@ func (l *requestLog) current() []failure {
 	maps.DeleteFunc(found, func(_ metasrv.RegionID, f failure) bool { return time.Since(f.endedAt) > reportTime })
 	for r := range l.running {
 		if f := r.state; time.Since(f.since) >= pingDelay {
+			if r.timesOut && f.err == nil && time.Since(f.since) > attemptTimeout { // a transfer needs only a ping
+				f.since = time.Now()
+			}
 			found[f.region] = f.after(found[f.region]).after(l.failed[f.region])
 		}
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/internal/deadline"
+	"github.com/metasrv/metasrv/client/internal/transfer"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router/partition"
 )
@@ -180,6 +181,7 @@ func (f *Frontend) TryFollower(ctx context.Context, table metasrv.TableName, key
 func (f *Frontend) do(ctx context.Context, table metasrv.TableName, find func(*client.TableRoute) (*client.Region, error), send SchemaSender) error {
 	request := f.NewRequest()
 	request.state.isRead = ctx.Value(readKey{}) != nil
+	request.timesOut = true
 	defer request.End()
 	mayBeStored := false
 	return retry(ctx, func(ctx context.Context) (<-chan struct{}, error) {
@@ -319,15 +321,16 @@ func retry(ctx context.Context, attempt func(context.Context) (<-chan struct{}, 
 	}
 	var last error
 	for pause, timeout := minBackoff, attemptTimeout; ctx.Err() == nil || last == nil; pause = min(2*pause, maxBackoff) {
-		limited, cancel := context.WithTimeout(ctx, timeout)
+		limited, cancel := transfer.Attempt(ctx, timeout)
 		wake, err := attempt(limited)
-		if deadline.Reached(limited) {
+		timedOut := deadline.Reached(limited)
+		if timedOut {
 			timeout *= 2
 		}
 		if cancel(); !isTransient(err) {
 			return err
 		}
-		if last == nil || ctx.Err() == nil { // an interrupted attempt says less
+		if last == nil || !timedOut || !deadline.Reached(ctx) { // an interrupted attempt says less
 			last = err
 		}
 		select {

@@ -18,13 +18,18 @@ import (
 	"github.com/metasrv/metasrv/client/datanode/internal/writeids"
 	"github.com/metasrv/metasrv/client/datanode/shared"
 	"github.com/metasrv/metasrv/client/frontend"
+	"github.com/metasrv/metasrv/client/internal/transfer"
 	"github.com/metasrv/metasrv/client/tablebackup"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
+// retryTime is how long a call begins new attempts. All attempts of a write must find its id.
+const retryTime = writeids.Lifetime / 2
+
 // Client is the frontend for the datanodes of this package. Its tables are in the default schema.
-// Its calls retry until their context is done, or for 30 s. It is safe for concurrent use.
+// Its calls retry until their context is done, or for 30 s. An attempt whose bytes flow may take
+// longer than that. It is safe for concurrent use.
 type Client struct {
 	metasrv  *client.Client
 	frontend *frontend.Frontend
@@ -124,7 +129,7 @@ func (c *Client) WriteWithVersion(ctx context.Context, table, key string, value 
 
 // WriteWithSchemaAndVersion combines WriteWithSchema and WriteWithVersion.
 func (c *Client) WriteWithSchemaAndVersion(ctx context.Context, table, key string, encode Encoder, dataVersion uint32) (result []byte, err error) {
-	ctx, cancel := context.WithTimeout(ctx, writeids.Lifetime/2)
+	ctx, cancel := transfer.WithSoftTimeout(ctx, retryTime)
 	defer cancel()
 	id, stamps := []byte(rand.Text()), writeStamps{clocks: c.clocks, began: time.Now()}
 	err = c.do(ctx, c.writeThrottle, table, key, encode, func(ctx context.Context, conn *grpc.ClientConn, route *datanode.Route, value []byte) error {
@@ -148,7 +153,8 @@ func (c *Client) Read(ctx context.Context, table, key string, query []byte) (val
 
 // ReadWithSchema is like Read, with the guarantee of WriteWithSchema.
 func (c *Client) ReadWithSchema(ctx context.Context, table, key string, encode Encoder) (value []byte, err error) {
-	ctx = frontend.AsRead(ctx)
+	ctx, cancel := transfer.WithDefaultTimeout(frontend.AsRead(ctx), retryTime)
+	defer cancel()
 	err = c.do(ctx, c.readThrottle, table, key, encode, func(ctx context.Context, conn *grpc.ClientConn, route *datanode.Route, query []byte) error {
 		resp, err := datanodepb.NewDatanodeClient(conn).Read(ctx, &datanodepb.ReadRequest{Route: route, Key: []byte(key), Query: query})
 		value = resp.GetValue()

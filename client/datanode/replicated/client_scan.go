@@ -14,6 +14,7 @@ import (
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/frontend"
+	"github.com/metasrv/metasrv/client/internal/transfer"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	"github.com/metasrv/metasrv/router/partition"
 )
@@ -148,7 +149,9 @@ func (s *tableScan) fetch(ctx context.Context, c *regionCursor) error {
 		return err
 	}
 	for {
-		err := s.c.frontend.DoInRegion(ctx, s.table, c.region, s.c.sender(s.c.readThrottle, fixed(nil), read))
+		limited, cancel := transfer.WithDefaultTimeout(ctx, retryTime)
+		err := s.c.frontend.DoInRegion(limited, s.table, c.region, s.c.sender(s.c.readThrottle, fixed(nil), read))
+		cancel()
 		if throttled, ok := client.AsThrottled(err); !ok || !throttled.Wait(ctx) {
 			return err
 		}

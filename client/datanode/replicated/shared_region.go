@@ -169,11 +169,7 @@ func (r *sharedRegion) commitGroup() error {
 	if len(group) == 0 && len(r.held) == 0 {
 		return nil
 	}
-	entries := make([]*datanodepb.Entry, len(group))
-	for i, w := range group {
-		entries[i] = &datanodepb.Entry{Key: w.GetKey(), Value: w.GetValue(), WriteId: w.GetWriteId(), TimeMs: now.UnixMilli()}
-	}
-	err := r.commit(entries)
+	err := r.commit(r.progress.newEntries(group, now))
 	ended := r.held
 	r.held = nil
 	if err == nil && r.unconfirmed {

@@ -147,20 +147,23 @@ func (r *replica) writeGroup(route *datanode.Route) {
 	var group, early []*queuedWrite
 	admitted := false
 	_, err := r.appendAsLeader(r.s.aborted, route, func(log logWriter) error {
+		if r.applied().Seq < r.LogEnd().Seq {
+			return nil // the rest of the log may have first attempts, so it is applied first
+		}
 		now := time.Now()
 		admitted = true
 		group, early = splitByVersion(refuseLate(r.queue.take(sameRoute), now), log.version)
-		entries := make([]*datanodepb.Entry, len(group))
-		for i, w := range group {
-			entries[i] = &datanodepb.Entry{
-				Key: w.GetKey(), Value: w.GetValue(), WriteId: w.GetWriteId(), TimeMs: now.UnixMilli(), SchemaVersion: route.GetSchemaVersion(),
-				OutcomeIsConfirmed: r.followers.haveOtherBuild.Load(),
-			}
-			r.info.Units.Wrote(sharedlog.EntrySize(entries[i]))
+		r.mu.RLock()
+		entries := r.progress.newEntries(group, now)
+		r.mu.RUnlock()
+		for _, e := range entries {
+			e.SchemaVersion = route.GetSchemaVersion()
+			e.OutcomeIsConfirmed = r.followers.haveOtherBuild.Load()
+			r.info.Units.Wrote(sharedlog.EntrySize(e))
 		}
 		return log.append(entries...)
 	})
-	if !admitted {
+	if !admitted && err != nil {
 		group = r.queue.take(sameRoute)
 	}
 	for _, w := range group {
@@ -169,6 +172,19 @@ func (r *replica) writeGroup(route *datanode.Route) {
 	for _, w := range early {
 		w.done <- cmp.Or(err, w.versionError(r.info.Region, r.dataVersionToLog()))
 	}
+}
+
+// newEntries returns an entry for each write that is not a retry. p must have the whole log.
+func (p *progress) newEntries(group []*queuedWrite, now time.Time) []*datanodepb.Entry {
+	entries := make([]*datanodepb.Entry, 0, len(group))
+	for _, w := range group {
+		e := &datanodepb.Entry{Key: w.GetKey(), Value: w.GetValue(), WriteId: w.GetWriteId(), TimeMs: now.UnixMilli()}
+		// The search of the group is bounded, and apply skips a retry that it has missed.
+		if !p.isRetry(e, entries[max(0, len(entries)-maxBatchWrites):]) {
+			entries = append(entries, e)
+		}
+	}
+	return entries
 }
 
 // refuseLate ends the writes whose ids the replica may have forgotten, and returns the others.

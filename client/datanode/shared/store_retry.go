@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"github.com/metasrv/metasrv/client/internal/transfer"
 )
 
 const (
@@ -21,7 +23,8 @@ const (
 )
 
 // WithRetries returns a Store that retries the calls of store. An attempt times out after two
-// seconds, and each timeout doubles that limit, until the context ends. Other failures are retried
+// seconds in which no HTTP request of it advances, and each timeout doubles that limit, until the
+// context ends. Other failures are retried
 // with backoff for about three seconds. ErrExists and ErrNotFound are returned at once.
 //
 // Create may return ErrExists for an object that its own earlier attempt has stored. Read the
@@ -38,11 +41,11 @@ type retryingStore struct{ store Store }
 func (r retryingStore) Location() string { return locationOf(r.store) }
 
 func (r retryingStore) Create(ctx context.Context, key string, data []byte) error {
-	return retryStoreCall(ctx, func(ctx context.Context) error { return r.store.Create(ctx, key, data) })
+	return retryStoreCall(ctx, len(data), func(ctx context.Context) error { return r.store.Create(ctx, key, data) })
 }
 
 func (r retryingStore) Get(ctx context.Context, key string) (data []byte, err error) {
-	err = retryStoreCall(ctx, func(ctx context.Context) (err error) {
+	err = retryStoreCall(ctx, 0, func(ctx context.Context) (err error) {
 		data, err = r.store.Get(ctx, key)
 		return err
 	})
@@ -50,7 +53,7 @@ func (r retryingStore) Get(ctx context.Context, key string) (data []byte, err er
 }
 
 func (r retryingStore) List(ctx context.Context, prefix, after string) (page []Object, err error) {
-	err = retryStoreCall(ctx, func(ctx context.Context) (err error) {
+	err = retryStoreCall(ctx, 0, func(ctx context.Context) (err error) {
 		page, err = r.store.List(ctx, prefix, after)
 		return err
 	})
@@ -59,18 +62,19 @@ func (r retryingStore) List(ctx context.Context, prefix, after string) (page []O
 
 func (r retryingStore) Delete(ctx context.Context, keys []string) error {
 	for chunk := range slices.Chunk(keys, maxDeleteKeys) {
-		if err := retryStoreCall(ctx, func(ctx context.Context) error { return r.store.Delete(ctx, chunk) }); err != nil {
+		if err := retryStoreCall(ctx, 0, func(ctx context.Context) error { return r.store.Delete(ctx, chunk) }); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func retryStoreCall(ctx context.Context, call func(context.Context) error) error {
+// retryStoreCall repeats a call that sends an object of the given size, or none.
+func retryStoreCall(ctx context.Context, objectBytes int, call func(context.Context) error) error {
 	timeout, failures := firstStoreTimeout, 0
 	for {
-		attempt, cancel := context.WithTimeout(ctx, timeout)
-		err := call(attempt)
+		attempt, cancel := transfer.WithIdleTimeout(ctx, timeout)
+		err := call(transfer.TraceHTTP(attempt, objectBytes))
 		timedOut := attempt.Err() != nil
 		cancel()
 		var pause time.Duration
