@@ -4,16 +4,20 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strconv"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/internal/deadline"
+	"github.com/metasrv/metasrv/client/internal/transfer"
+	"github.com/metasrv/metasrv/internal/rpcspec"
 	"github.com/metasrv/metasrv/internal/sleep"
 )
 
@@ -23,6 +27,10 @@ type unaryCall struct {
 	retryPolicy   retryPolicy
 	routingPolicy routingPolicy
 	request       proto.Message
+	// large is true if the request or the response needs noticeable time on a slow link.
+	large bool
+	// meter follows the attempts of a read until it is known to be large.
+	meter transfer.Meter
 	// beforeAttempt updates request before each attempt. It is nil if all attempts send the same
 	// request.
 	beforeAttempt func()
@@ -120,6 +128,10 @@ func (c *Client) runWithRetries(ctx context.Context, k *unaryCall) error {
 			c.recordSuccess(k, w)
 			return nil
 		}
+		if !k.large && k.meter.Responded() && status.Code(err) == codes.DeadlineExceeded && ctx.Err() == nil {
+			k.large = true // the member works, so it gets the time for its response
+			continue
+		}
 		v := c.classifyAttempt(err, tokenChanges)
 		v.outcomeUnknown = v.outcomeUnknown && sent
 		k.outcomeUnknown = k.outcomeUnknown || v.outcomeUnknown
@@ -164,7 +176,7 @@ func (c *Client) sendAttempt(ctx context.Context, addr string, k *unaryCall) (se
 		return false, err
 	}
 	defer release()
-	attemptCtx, cancel := context.WithTimeout(ctx, c.attemptTimeout(k))
+	attemptCtx, cancel := c.attemptContext(ctx, k)
 	defer cancel()
 	attemptCtx, span := traceAttempt(attemptCtx, k.method, addr)
 	defer func() { endSpan(span, err) }()
@@ -201,6 +213,20 @@ func (c *Client) buildRequest(k *unaryCall) proto.Message {
 		header.ClusterId, header.LeaderUnreached = cmp.Or(cluster, header.ClusterId), k.leaderUnreached
 	}
 	return request
+}
+
+// attemptContext limits the next attempt. Members use its deadline to end a wait in time, so only a
+// large call has an idle timeout.
+func (c *Client) attemptContext(ctx context.Context, k *unaryCall) (context.Context, context.CancelFunc) {
+	timeout := c.attemptTimeout(k)
+	if k.large {
+		ctx, cancel := transfer.Attempt(ctx, timeout)
+		return metadata.AppendToOutgoingContext(ctx, rpcspec.IdleTimeoutKey, strconv.FormatInt(timeout.Milliseconds(), 10)), cancel
+	}
+	if k.retryPolicy == retryRead {
+		ctx = transfer.WithMeter(ctx, &k.meter)
+	}
+	return context.WithTimeout(ctx, timeout)
 }
 
 // attemptTimeout returns the timeout of the next attempt. Initially it is at most half of the

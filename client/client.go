@@ -12,6 +12,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+
+	"github.com/metasrv/metasrv/client/internal/transfer"
 )
 
 // Client sends calls to the metasrv leader, and finds the new leader after an election. It is safe
@@ -215,28 +217,31 @@ func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opt
 		return err
 	}
 	defer done()
-	if _, ok := ctx.Deadline(); !ok {
-		var cancel context.CancelFunc
-		timeout := c.cfg.CallTimeout
-		if method == metasrvpb.Maintenance_EndQuarantine_FullMethodName && timeout == DefaultCallTimeout {
-			timeout = time.Minute // the call may wait for the leases from before a restore
-		}
-		ctx, cancel = context.WithTimeout(ctx, timeout)
-		defer cancel()
-	}
 	kind := retryPolicyOf(method, request, opts)
 	k := &unaryCall{
 		method:        method,
 		retryPolicy:   kind,
 		routingPolicy: c.routingPolicyOf(method, kind, request),
 		request:       request,
+		large:         transfer.IsLarge(proto.Size(request)),
 		reply:         reply,
 		opts:          opts,
 	}
+	ctx, cancel := c.limitCall(ctx, k)
+	defer cancel()
 	if k.retryPolicy == retryWithRequestID && headerOf(request).GetRequestId() == nil {
 		return c.runAtMostOnce(ctx, k)
 	}
 	return c.runWithRetries(ctx, k)
+}
+
+// limitCall applies Config.CallTimeout if ctx has no deadline.
+func (c *Client) limitCall(ctx context.Context, k *unaryCall) (context.Context, context.CancelFunc) {
+	timeout := c.cfg.CallTimeout
+	if k.method == metasrvpb.Maintenance_EndQuarantine_FullMethodName && timeout == DefaultCallTimeout {
+		timeout = time.Minute // the call may wait for the leases from before a restore
+	}
+	return transfer.WithDefaultTimeout(ctx, timeout)
 }
 
 // NewStream opens a stream to the metasrv leader. A server-streaming RPC goes to any member if its

@@ -69,11 +69,13 @@ type Config struct {
 	// eavesdroppers can read it. By default, calls that would do so fail.
 	AllowPlaintextToken bool
 
-	// CallTimeout limits unary calls whose context has no deadline. Default 10 s.
+	// CallTimeout limits unary calls whose context has no deadline. Default 10 s. On Linux, a
+	// large request or response goes on while its bytes flow.
 	CallTimeout time.Duration
 	// AttemptTimeout is the timeout of the first attempt of a call, which is also limited to half
 	// of the call's time. After a timeout, the client asks another member and doubles the timeout,
-	// so that slow calls succeed. Default 3 s.
+	// so that slow calls succeed. Default 3 s. For a large request or response, it is the time
+	// without progress. A large request that has arrived gets 8 s more for each MiB.
 	AttemptTimeout time.Duration
 	// MinBackoff is the initial backoff after no member could serve a call. It grows by a quarter
 	// with each retry. Jitter shortens each wait by up to half. Default 25 ms.

@@ -19,6 +19,7 @@ import (
 
 	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/certs/rpc"
+	"github.com/metasrv/metasrv/client/internal/transfer"
 )
 
 // connPool holds one connection for each member. It creates a connection on first use.
@@ -168,7 +169,7 @@ func (c *connPool) dial(addr string) (cn *pooledConn, err error) {
 	}
 	dns := c.dns
 	dns.lookupRequested = make(chan struct{}, 1)
-	if cn.ClientConn, err = grpc.NewClient(dnsScheme+":///"+addr, append(options, grpc.WithResolvers(dns))...); err != nil {
+	if cn.ClientConn, err = grpc.NewClient(dnsScheme+":///"+addr, append(options, grpc.WithResolvers(dns), transfer.DialOption())...); err != nil {
 		return nil, err
 	}
 	c.closing.Go(func() { c.superviseConn(addr, cn.ClientConn, dns) })

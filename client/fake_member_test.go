@@ -34,6 +34,7 @@ var simulated sync.Map
 // network is a simulated loopback interface.
 type network struct {
 	*memnet.Host
+	net      *memnet.Net
 	lastPort atomic.Int32
 }
 
@@ -42,7 +43,8 @@ type network struct {
 func simulate(t *testing.T, test func(t *testing.T)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		simulated.Store(t, &network{Host: new(memnet.Net).Host("127.0.0.1")})
+		n := new(memnet.Net)
+		simulated.Store(t, &network{Host: n.Host("127.0.0.1"), net: n})
 		t.Cleanup(func() { simulated.Delete(t) })
 		test(t)
 	})

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/metasrv/metasrv/client/internal/hashreport"
+	"github.com/metasrv/metasrv/client/internal/transfer"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -36,8 +37,8 @@ type heartbeatStream struct {
 	stream metasrvpb.Heartbeat_HeartbeatClient
 	// runCtx ends with HeartbeatTask.Run.
 	runCtx context.Context
-	// watchdog cancels the stream if no response arrives in time.
-	watchdog *time.Timer
+	// watchdog cancels the stream if no response arrives in time, unless a report is still flowing.
+	watchdog *transfer.Watchdog
 	// intervalChanged wakes the sending goroutine when metasrv sets a new heartbeat interval.
 	intervalChanged chan struct{}
 
@@ -91,7 +92,9 @@ func (t *HeartbeatTask) runStream(ctx context.Context, w *memberPicker, worker *
 	defer cancel(nil)
 	// Allow AttemptTimeout for the first response, doubled after each failure, as for a unary call.
 	timeout := t.client.cfg.AttemptTimeout << min(w.failures, maxTimeoutDoublings)
-	watchdog := time.AfterFunc(timeout, func() { cancel(errNoResponse) })
+	watchdog := &transfer.Watchdog{}
+	watchdog.Streams = true
+	watchdog.Start(timeout, func() { cancel(errNoResponse) })
 	defer watchdog.Stop()
 	defer func() {
 		cause := context.Cause(ctx)
@@ -115,7 +118,7 @@ func (t *HeartbeatTask) runStream(ctx context.Context, w *memberPicker, worker *
 		return false, err
 	}
 	defer release()
-	s.stream, err = metasrvpb.NewHeartbeatClient(cc).Heartbeat(ctx)
+	s.stream, err = metasrvpb.NewHeartbeatClient(cc).Heartbeat(transfer.WithMeter(ctx, &watchdog.Meter))
 	if err != nil {
 		return false, err
 	}

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -267,6 +268,21 @@ func TestHeartbeatLeavesASilentMember(t *testing.T) {
 		eventually(t, "the hung member was tried", func() bool { return hung.count(metasrvpb.Heartbeat_Heartbeat_FullMethodName) > 1 })
 		f.set(func() { f.silent = false })
 		f.await(t, len(f.all())+2)
+	})
+}
+
+func TestLargeHeartbeatMayTakeLongWhileItFlows(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		m, leader := leaderMember(t)
+		networkOf(t).net.Limit(100e3, []string{m.addr}, []string{m.addr})
+		began := time.Now()
+		beatFrom(t, dial(t, nil, m.addr), func(cfg *HeartbeatConfig) {
+			cfg.NodeInfo.Version = strings.Repeat("v", 1e6)
+		})
+		time.Sleep(12 * time.Second)
+		if len(leader.all()) == 0 {
+			t.Errorf("no heartbeat has arrived after %s, and one attempt needs 10 s", time.Since(began))
+		}
 	})
 }
 

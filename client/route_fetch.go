@@ -136,7 +136,7 @@ func (c *RouteCache) startBackgroundRetries(ctx context.Context) (stop func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.retryInBackground = func(fetches map[metasrv.TableName]*routeFetch) {
-		retries.Go(func() { c.runFetches(ctx, fetches, false) })
+		retries.Go(func() { c.runFetches(ctx, fetches, true) }) // a large route may need more than fetchTimeout
 	}
 	return func() {
 		c.mu.Lock()

@@ -18,6 +18,10 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
+// IdleTimeoutKey is the gRPC metadata with the milliseconds for which a caller waits without
+// progress. Unlike a deadline, it lets a large request take as long as its bytes flow.
+const IdleTimeoutKey = "metasrv-idle-timeout-ms"
+
 // Spec holds the routing, authorization, audit and retry policy of an RPC or HTTP path. The zero
 // Spec denies all callers.
 type Spec struct {

@@ -2,13 +2,16 @@ package admit
 
 import (
 	"context"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/rpcspec"
 	"github.com/metasrv/metasrv/internal/semaphore"
 	"github.com/metasrv/metasrv/server/internal/rpcerr"
 )
@@ -76,7 +79,12 @@ func (m *MemoryBudget) Reserve(ctx context.Context, bytes int) (MemoryReservatio
 		return MemoryReservation{}, nil
 	}
 	r := MemoryReservation{budget, min(int64(bytes), limit)}
-	if budget.Acquire(ctx, r.bytes) == nil {
+	if budget.TryAcquire(r.bytes) {
+		return r, nil
+	}
+	attempt, cancel := withAttemptTimeout(ctx)
+	defer cancel()
+	if budget.Acquire(attempt, r.bytes) == nil {
 		return r, nil
 	}
 	if ctx.Err() != nil {
@@ -86,6 +94,17 @@ func (m *MemoryBudget) Reserve(ctx context.Context, bytes int) (MemoryReservatio
 	return MemoryReservation{}, rpcerr.RetryAfter(m.retries.nextDelay(time.Now()), metasrv.ErrOverloaded.With(
 		"this member receives and handles large requests of %d MiB already, which is the limit (--max-request-memory): try again later",
 		limit>>20))
+}
+
+// withAttemptTimeout applies the time for which the caller waits without progress, if it has named
+// one. So the caller gets a refusal before it gives up.
+func withAttemptTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	for _, value := range metadata.ValueFromIncomingContext(ctx, rpcspec.IdleTimeoutKey) {
+		if ms, err := strconv.ParseUint(value, 10, 32); err == nil {
+			return context.WithTimeout(ctx, time.Duration(ms)*time.Millisecond)
+		}
+	}
+	return ctx, func() {}
 }
 
 // retrySchedule staggers the retries of rejected requests. Each retry resends up to a full

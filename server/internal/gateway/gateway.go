@@ -11,6 +11,7 @@ import (
 	"io"
 	"net/http"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -42,8 +43,10 @@ var (
 )
 
 const (
-	// writeTimeout limits how long a client may take to read a response, or a line of a stream.
-	writeTimeout = 30 * time.Second
+	// writeTimeout limits how long a client may take to read each writePartBytes of a response, or
+	// a line of a stream.
+	writeTimeout   = 30 * time.Second
+	writePartBytes = 4 << 20
 	// maxBodyBytes limits a request as JSON, and maxResponseBytes limits a response as protobuf.
 	maxBodyBytes, maxResponseBytes = 4 << 20, 8 << 20
 )
@@ -206,11 +209,13 @@ func (g *gateway) toJSON(ctx context.Context, encoded *emptypb.Empty, kind proto
 // wait for any time.
 func writeLine(w http.ResponseWriter, contentType string, parts ...[]byte) error {
 	control := http.NewResponseController(w)
-	_ = control.SetWriteDeadline(time.Now().Add(writeTimeout))
 	w.Header().Set("Content-Type", contentType)
 	for _, part := range append(parts, []byte("\n")) {
-		if _, err := w.Write(part); err != nil {
-			return err
+		for chunk := range slices.Chunk(part, writePartBytes) {
+			_ = control.SetWriteDeadline(time.Now().Add(writeTimeout))
+			if _, err := w.Write(chunk); err != nil {
+				return err
+			}
 		}
 	}
 	return control.Flush()

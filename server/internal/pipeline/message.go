@@ -26,8 +26,28 @@ func readUnary(in messageReader, size int) (mem.BufferSlice, error) {
 	if err != nil {
 		return nil, err
 	}
+	return endUnary(in, data)
+}
+
+// readUnaryInParts is like readUnary, and calls progress after each part.
+func readUnaryInParts(in messageReader, size int, progress func()) (data mem.BufferSlice, _ error) {
+	for left := size; left > 0; left -= receivePartBytes {
+		part, err := in.Read(min(left, receivePartBytes))
+		if err != nil {
+			data.Free()
+			return nil, err
+		}
+		data = append(data, part...)
+		progress()
+	}
+	return endUnary(in, data)
+}
+
+// endUnary returns data if the call has no further request. Otherwise it frees data.
+func endUnary(in messageReader, data mem.BufferSlice) (mem.BufferSlice, error) {
 	var next [5]byte
-	if err = in.ReadMessageHeader(next[:]); errors.Is(err, io.EOF) {
+	err := in.ReadMessageHeader(next[:])
+	if errors.Is(err, io.EOF) {
 		return data, nil
 	}
 	data.Free()

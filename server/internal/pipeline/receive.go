@@ -23,9 +23,10 @@ const (
 	// connWindowBytes is the HTTP/2 flow-control window per connection, in bytes. A large window
 	// costs no memory, because gRPC drains the connection immediately.
 	connWindowBytes = 4 << 20
-	// receiveTimeout is the time limit for receiving a large request. It applies only while other
-	// requests are waiting for memory.
-	receiveTimeout = 10 * time.Second
+	// receiveTimeout is the time limit for receiving each receivePartBytes of a large request. It
+	// applies only while other requests are waiting for memory. Each part costs a round trip.
+	receiveTimeout   = 10 * time.Second
+	receivePartBytes = 2 << 20
 	// maxDeflateRatio is gzip's maximum compression ratio, which bounds the decompressed size of a
 	// request.
 	maxDeflateRatio = 1032
@@ -232,7 +233,7 @@ func (r *unaryReceiver) admitLargeRequest(ctx context.Context, fullMethod string
 	return nil
 }
 
-// readWithTimeout reads a request body of size bytes. It returns ErrOverloaded if that exceeds
+// readWithTimeout reads a request body of size bytes. It returns ErrOverloaded if a part exceeds
 // receiveTimeout while other requests are waiting for memory.
 func (r *unaryReceiver) readWithTimeout(in messageReader, size int, memory *admit.MemoryReservation) (mem.BufferSlice, error) {
 	type result struct {
@@ -240,8 +241,9 @@ func (r *unaryReceiver) readWithTimeout(in messageReader, size int, memory *admi
 		err  error
 	}
 	arrived := make(chan result, 1)
+	progress := make(chan struct{}, size/receivePartBytes+1)
 	r.Member.Go(func() { // exits at the latest when the handler returns
-		data, err := readUnary(in, size)
+		data, err := readUnaryInParts(in, size, func() { progress <- struct{}{} })
 		arrived <- result{data, err}
 	})
 	overdue := time.NewTicker(receiveTimeout)
@@ -250,11 +252,12 @@ func (r *unaryReceiver) readWithTimeout(in messageReader, size int, memory *admi
 		select {
 		case got := <-arrived:
 			return got.data, got.err
+		case <-progress:
+			overdue.Reset(receiveTimeout)
 		case <-overdue.C:
 			overdue.Reset(time.Second)
 			if r.Limiter.ReceiveBudget.HasWaiters(*memory) {
-				return nil, metasrv.ErrOverloaded.With("the %d bytes of the request have not arrived within %s, and others wait for their memory: try again later",
-					size, receiveTimeout)
+				return nil, metasrv.ErrOverloaded.With("the %d bytes of the request have not arrived in time, and others wait for their memory: try again later", size)
 			}
 		}
 	}

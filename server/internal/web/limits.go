@@ -1,6 +1,7 @@
 package web
 
 import (
+	"io"
 	"net"
 	"net/http"
 	"slices"
@@ -11,8 +12,9 @@ import (
 // Limits of the HTTP servers.
 const (
 	// readHeaderTimeout and readTimeout limit how long a caller may take to send the header, and
-	// the whole request.
+	// each bodyPartBytes of the body.
 	readHeaderTimeout, readTimeout = 5 * time.Second, 10 * time.Second
+	bodyPartBytes                  = 1 << 20
 	// writeTimeout limits how long a caller may take to read the response.
 	writeTimeout = time.Minute
 	// idleTimeout is how long a connection stays open after its last request.
@@ -34,9 +36,32 @@ func withLimits(s *http.Server, maxConns int) *http.Server {
 		if open.count() > maxIdleConns {
 			w.Header().Set("Connection", "close")
 		}
+		if r.ContentLength < 0 || r.ContentLength > bodyPartBytes {
+			r = r.WithContext(r.Context()) // the server needs its own Body
+			r.Body = &flowingBody{ReadCloser: r.Body, conn: http.NewResponseController(w)}
+		}
 		handler.ServeHTTP(w, r)
 	})
 	return s
+}
+
+// flowingBody renews the read deadline after each bodyPartBytes.
+type flowingBody struct {
+	io.ReadCloser
+	conn *http.ResponseController
+	// partBytes counts the bytes since the last renewal.
+	partBytes int
+}
+
+func (b *flowingBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	b.partBytes += n
+	// After the end of the body, a deadline would cancel a handler that waits.
+	if err == nil && b.partBytes >= bodyPartBytes {
+		b.partBytes = 0
+		_ = b.conn.SetReadDeadline(time.Now().Add(readTimeout)) // fails only if the connection is closed
+	}
+	return n, err
 }
 
 // httpConns tracks the open connections of an HTTP server in LRU order.

@@ -97,6 +97,38 @@ func TestSlowHTTPRequestIsCutOff(t *testing.T) {
 	})
 }
 
+func TestLargeBodyMayTakeLongWhileItFlows(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := withLimits(&http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			_, err := io.Copy(io.Discard, r.Body)
+			time.Sleep(2 * readTimeout)
+			if err != nil || r.Context().Err() != nil {
+				w.WriteHeader(http.StatusRequestTimeout)
+			}
+		})}, 10)
+		p := &httpPort{addr: "member:80"}
+		listener, err := p.net.Host(p.addr).Listen(p.addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		go func() { _ = server.Serve(listener) }()
+		defer server.Close()
+		p.net.Limit(200e3, []string{"caller"}, []string{p.addr})
+		c := p.dial(t)
+		defer c.Close()
+		const size = 4 * bodyPartBytes
+		_, _ = fmt.Fprintf(c, "POST / HTTP/1.1\r\nHost: member\r\nContent-Length: %d\r\n\r\n%s", size, make([]byte, size))
+		response, err := http.ReadResponse(bufio.NewReader(c), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer response.Body.Close()
+		if response.StatusCode != http.StatusOK {
+			t.Errorf("the response is %s", response.Status)
+		}
+	})
+}
+
 // Unused connections must be closed. Connections that are used once a minute must stay open.
 func TestIdleHTTPConnectionIsClosed(t *testing.T) {
 	onHTTPPort(t, func(t *testing.T, p *httpPort) {
