@@ -69,6 +69,8 @@ type cluster struct {
 	mu      sync.Mutex
 	nodes   []*datanode
 	severed map[[2]uint64]bool
+	// requestsPass has the severed pairs that lose only their responses.
+	requestsPass map[[2]uint64]bool
 	// cutOff is the client address of a member that no datanode reaches, or "".
 	cutOff string
 	// unreached is the last time at which that member was seen to be the metasrv leader.
@@ -106,6 +108,7 @@ func newCluster(ctx context.Context, t *testing.T, s *schedule) *cluster {
 	c := &cluster{
 		t: t, ctx: ctx, began: time.Now(), quorum: newQuorum(cmp.Or(s.version, machine.EntryVersion)), timeouts: s.timeouts, loadWindow: s.loadWindow, latency: s.latency, broken: s.broken,
 		constraints: s.constraints, leases: []leaseSetting{lease}, severed: map[[2]uint64]bool{}, leading: make(chan struct{}, 1),
+		requestsPass: map[[2]uint64]bool{},
 	}
 	c.shared.dropped = map[metasrv.TableID]bool{}
 	c.quorum.onUnknownField = func(release string, field protoreflect.FullName) {

@@ -25,6 +25,9 @@ type datanode struct {
 	// full and readOnly are faults of the disk. partitioned is set if the node can't reach metasrv.
 	// collectFails is set if the process can't collect reports.
 	full, readOnly, partitioned, collectFails bool
+	// partitionKind applies while partitioned is set. linkDelay delays its replication requests.
+	partitionKind partitionKind
+	linkDelay     time.Duration
 	// fault and faultyRegion were set by suffer, at faultChanged.
 	fault        servingFault
 	faultyRegion uint64
@@ -204,19 +207,4 @@ func (n *datanode) wake() {
 	}
 	n.c.mu.Unlock()
 	n.setPartitioned()
-}
-
-// setPartitioned blocks or unblocks the messages between the node and metasrv.
-func (n *datanode) setPartitioned() {
-	n.c.mu.Lock()
-	held, cutOff := n.asleep != nil || n.partitioned, n.c.cutOff
-	n.c.mu.Unlock()
-	for _, member := range endpoints {
-		change := n.c.net.Release
-		if held || member == cutOff {
-			change = n.c.net.Hold
-		}
-		change(n.ip, member)
-		change(member, n.ip)
-	}
 }

@@ -135,6 +135,7 @@ func (c *cluster) heal() {
 	clear(c.severed)
 	for _, n := range c.nodes {
 		n.full, n.onReserve, n.readOnly, n.partitioned, n.collectFails, n.openDelay = false, false, false, false, false, 0
+		n.partitionKind = losesAll
 	}
 	nodes := c.nodes
 	c.mu.Unlock()
@@ -145,6 +146,7 @@ func (c *cluster) heal() {
 	f.setPercent(100)
 	f.repairAfter(repairAfter)
 	for _, n := range nodes {
+		n.setLinkQuality(linkQuality{})
 		n.wake()
 		n.start()
 		if !n.removed {

@@ -206,13 +206,17 @@ func (s modelStore) ProbeDisk() error {
 func (s modelStore) CatchUp(ctx context.Context, f *kit.Follower) (*kit.Ack, error) {
 	c, p := s.n.c, f.Progress()
 	own, _ := s.State(metasrv.RegionID(p.Route.GetRegionId()))
-	if s.awaitResume() != nil || !sleep.For(ctx, c.latency) {
+	var roundTrip time.Duration
+	c.locked(func() { roundTrip = 2 * s.n.linkDelay })
+	if s.awaitResume() != nil || !sleep.For(ctx, c.latency+roundTrip) {
 		return nil, errUnreachable
 	}
 	to, err := s.dial(p.Peer)
 	var ack *kit.Ack
 	if err == nil {
 		ack, err = s.send(ctx, to, p)
+	} else if mute := s.dialOneWay(p.Peer); mute != nil {
+		_, _ = s.send(ctx, mute, p) // the response is lost
 	}
 	_, refused := kit.AsInvalidRoute(err)
 	if c.broken == "in-sync" && err != nil && !refused || c.broken == "epoch" && refused {
