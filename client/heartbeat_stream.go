@@ -57,6 +57,8 @@ type heartbeatStream struct {
 	// leaseSequence is the sequence of the request for which the current lease was granted. It is 0
 	// if that request was sent on another stream.
 	leaseSequence atomic.Uint64
+	// probe is the last probe from metasrv, or 0.
+	probe atomic.Uint64
 	// stopSequence is the first request of this stream that announced a stop, or 0.
 	stopSequence atomic.Uint64
 	// protocolError is the last one that receiveLoop has logged.
@@ -199,6 +201,7 @@ func (s *heartbeatStream) sendHeartbeat(ctx context.Context) error {
 	t := s.task
 	now := t.nowMillis()
 	leased := s.leaseSequence.Load() // first, so that the report has all writes from before this lease
+	probe := s.probe.Load()
 	report, collectErr := t.cfg.Collect(ctx)
 	if collectErr != nil {
 		if ctx.Err() != nil {
@@ -213,6 +216,7 @@ func (s *heartbeatStream) sendHeartbeat(ctx context.Context) error {
 		Peer:          t.cfg.Peer,
 		Sequence:      s.sequence,
 		LeaseSequence: leased,
+		Probe:         &probe,
 		Stopping:      t.stopping.Load(),
 		Demand:        t.cfg.Units.tableLimiter().drainDemand(),
 
@@ -343,6 +347,10 @@ func (s *heartbeatStream) handleResponse(response *metasrvpb.HeartbeatResponse, 
 	}
 	if response.GetFullReportWanted() {
 		s.fullReportWanted.Store(true)
+		t.Beat()
+	}
+	if probe := response.GetProbe(); probe != 0 {
+		s.probe.Store(probe)
 		t.Beat()
 	}
 	s.worker.enqueue(response.GetPayload()...)

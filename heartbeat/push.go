@@ -40,6 +40,9 @@ func (s *Session) HeaderOnlyResponse() *metasrvpb.HeartbeatResponse {
 // lease still counts from the last heartbeat, so its expiry doesn't move. It returns the same
 // errors as HandleBeat.
 func (s *Session) Push(ctx context.Context) (*metasrvpb.HeartbeatResponse, error) {
+	if resp := s.pushProbe(); resp != nil {
+		return resp, nil
+	}
 	if s.inGroup() {
 		return s.pushGroupStatus(ctx)
 	}

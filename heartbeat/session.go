@@ -143,6 +143,7 @@ func (s *Session) HandleBeat(ctx context.Context, req *metasrvpb.HeartbeatReques
 	if err != nil {
 		return nil, err
 	}
+	s.stream.AddProbe(resp, time.Now())
 	s.respondedAt, s.interval, resp.HeartbeatIntervalMs = time.Now(), interval, uint64(interval.Milliseconds())
 	return resp, nil
 }

@@ -189,9 +189,8 @@ func (s *stopPlan) planDeparture(region *storagepb.RegionRecord, own *storagepb.
 		return waits
 	}
 	// A leader that has died just before the stop must leave this follower electable.
-	status, _ := s.Tracker.Node(s.View, observed.LeaderNode(region), s.Now)
 	stopping, _ := s.Tracker.Node(s.View, metasrv.NodeID(own.GetNodeId()), s.Now)
-	if s.HasActiveLeader(region) && s.Now.Add(-status.Age).After(stopping.StoppingSince) && len(s.departures) < maxDepartures {
+	if s.HasActiveLeader(region) && s.Tracker.HasRespondedSince(observed.LeaderNode(region), stopping.StoppingSince) && len(s.departures) < maxDepartures {
 		s.departures = append(s.departures, newInSyncChange(region, set))
 	}
 	return true

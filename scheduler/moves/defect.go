@@ -123,11 +123,16 @@ func (s *clusterSnapshot) usesRegionLeases(node metasrv.NodeID) bool {
 // countCopies returns the number of complete replicas of region on working nodes.
 func (s *clusterSnapshot) countCopies(region *storagepb.RegionRecord) (copies int) {
 	for _, r := range region.Replicas {
-		if r.InSync && s.Condition(r).MayLead() && !s.Fault(region, r).BlocksRequests() {
+		if s.isCopy(region, r) {
 			copies++
 		}
 	}
 	return copies
+}
+
+// isCopy reports whether r counts for countCopies.
+func (s *clusterSnapshot) isCopy(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) bool {
+	return r.InSync && s.Condition(r).MayLead() && !s.Fault(region, r).BlocksRequests()
 }
 
 // isUrgent reports whether region has only one copy, or too few for writes.

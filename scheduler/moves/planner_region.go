@@ -7,6 +7,7 @@ import (
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
 // regionPlanner drives the procedures that change a single region. Package procedure chooses their
@@ -30,10 +31,24 @@ func (regionPlanner) plan(d *Loop, obs *clusterSnapshot, r *storagepb.ProcedureR
 		}
 		return found
 	}
-	if decision := procedure.Plan(r, v); decision.Step != nil {
+	if decision := procedure.Plan(r, v); decision.Step != nil && !obs.awaitsLeaderResponse(r, decision.Step, region, v) {
 		return []proposal{stepProposal(r, decision.Step, v)}, nil
 	}
 	return nil, nil
+}
+
+// awaitsLeaderResponse reports whether step would remove an in-sync replica without a replacement,
+// although the region leader has not responded since the step began. A leader that was cut off just
+// before would be left with the only copy.
+func (s *clusterSnapshot) awaitsLeaderResponse(
+	r *storagepb.ProcedureRecord, step *storagepb.StepProcedure, region *storagepb.RegionRecord, v procedure.View,
+) bool {
+	removed := observed.Replica(region, step.GetChange().GetRemoveReplica().GetReplicaId())
+	if r.Spec.Kind != metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_REPLICA || !removed.GetInSync() || v.Gone(removed) {
+		return false
+	}
+	age := time.Duration(uint64(v.Now)-min(uint64(v.Now), r.StepSinceMs)) * time.Millisecond
+	return !s.Tracker.HasRespondedSince(observed.LeaderNode(region), s.Now.Add(-age))
 }
 
 func (regionPlanner) replicasLeft(*clusterSnapshot, *storagepb.ProcedureSpec) (int, error) {

@@ -23,7 +23,11 @@ import (
 // later.
 func (d *Loop) Start(ctx context.Context, req *metasrvpb.StartProcedureRequest) (*storagepb.CreateProcedure, error) {
 	view := d.View()
-	command, err := d.observe(ctx, view, nil).commandForRequest(req)
+	s := d.observe(ctx, view, nil)
+	command, err := s.commandForRequest(req)
+	if err == nil && req.GetRemoveRegionReplica() != nil {
+		err = s.confirmRemainingCopies(ctx, command.Spec)
+	}
 	if err == nil && len(req.GetSplitRegion().GetAt()) > 0 {
 		err = checkNativeRanges(view, command.Spec.Repartition)
 	}

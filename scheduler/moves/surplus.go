@@ -1,11 +1,14 @@
 package moves
 
 import (
+	"context"
 	"slices"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/internal/stops"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/scheduler/observed"
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
@@ -67,6 +70,32 @@ func (s *clusterSnapshot) checkNoPlannedStop(region *storagepb.RegionRecord, rem
 			return metasrv.ErrLastReplica.With("region %s needs its replica on node %d while the stop of node %d is reserved",
 				metasrv.RegionID(region.RegionId), removed.NodeId, r.NodeId)
 		}
+	}
+	return nil
+}
+
+// confirmRemainingCopies probes the nodes of the copies that a removal would leave. It returns
+// ErrLastReplica if those that respond are fewer than the table's minimum of in-sync replicas.
+// Without a minimum, the procedure itself waits for the region leader.
+func (s *clusterSnapshot) confirmRemainingCopies(ctx context.Context, removal *storagepb.ProcedureSpec) error {
+	id := metasrv.RegionID(removal.RegionId)
+	region, err := s.requireRegion(removal.RegionId)
+	if err != nil {
+		return err
+	}
+	needed := int(router.Stored(s.View, id.Table()).MinInSync().Replicas)
+	if needed <= 1 || !s.isCopy(region, observed.Replica(region, removal.ReplicaId)) {
+		return nil
+	}
+	var remaining []metasrv.NodeID
+	for _, r := range region.Replicas {
+		if r.ReplicaId != removal.ReplicaId && s.isCopy(region, r) {
+			remaining = append(remaining, metasrv.NodeID(r.NodeId))
+		}
+	}
+	if silent := s.Tracker.AwaitResponses(ctx, remaining); len(silent) > 0 && len(remaining)-len(silent) < needed {
+		return metasrv.ErrLastReplica.With("region %s would refuse writes, because its table requires %d in-sync replicas, and node %d doesn't respond",
+			id, needed, silent[0])
 	}
 	return nil
 }

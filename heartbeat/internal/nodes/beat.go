@@ -72,6 +72,7 @@ func (t *Table) RecordBeat(now time.Time, s *Stream, lease LeaseKind, req *metas
 		b.Digest, b.Duplicate = ns.Reports.Digest, true
 		return b, nil
 	}
+	s.probe.record(now, req, lease)
 	leased := req.GetLeaseSequence()
 	if leased >= b.Sequence {
 		leased = 0 // the node can't hold that lease

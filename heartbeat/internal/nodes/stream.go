@@ -15,6 +15,7 @@ type Stream struct {
 	Node        *State
 	sequence    uint64        // of the last heartbeat, guarded by the node's mutex
 	isFrontend  bool          // guarded by the node's mutex
+	probe       probeState    // guarded by the node's mutex
 	Replaced    chan struct{} // closed when another stream replaces this one
 	Wake        chan struct{} // signaled when there is something to compare
 }

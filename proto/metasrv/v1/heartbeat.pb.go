@@ -218,7 +218,10 @@ type HeartbeatRequest struct {
 	// one, or it has accepted a ResponseHeader with cluster_rehearsal. Absent while that is unknown.
 	// Send it in the first request of a stream. metasrv refuses a node of the other kind. For a node
 	// with a shared store, only the store counts, and a rehearsal needs true.
-	Rehearsal     *bool `protobuf:"varint,50,opt,name=rehearsal,proto3,oneof" json:"rehearsal,omitempty"`
+	Rehearsal *bool `protobuf:"varint,50,opt,name=rehearsal,proto3,oneof" json:"rehearsal,omitempty"`
+	// The last HeartbeatResponse.probe that the node had received on this stream before it collected
+	// this report, or 0. A node that supports probes sets it in each request.
+	Probe         *uint64 `protobuf:"varint,60,opt,name=probe,proto3,oneof" json:"probe,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -489,6 +492,13 @@ func (x *HeartbeatRequest) GetRehearsal() bool {
 		return *x.Rehearsal
 	}
 	return false
+}
+
+func (x *HeartbeatRequest) GetProbe() uint64 {
+	if x != nil && x.Probe != nil {
+		return *x.Probe
+	}
+	return 0
 }
 
 // LeasePolicy says whether the writes to a table need a lease. It never changes.
@@ -2291,6 +2301,9 @@ type HeartbeatResponse struct {
 	DataVersion uint32 `protobuf:"varint,45,opt,name=data_version,json=dataVersion,proto3" json:"data_version,omitempty"`
 	// The number of snapshots that the node may send and receive at once. 0: the default, 2.
 	CopiesPerNode uint32 `protobuf:"varint,46,opt,name=copies_per_node,json=copiesPerNode,proto3" json:"copies_per_node,omitempty"`
+	// If it is not 0, the node should send a heartbeat at once, and echo this value in it. metasrv
+	// probes the nodes that must stay, before it lets another node stop.
+	Probe         uint64 `protobuf:"varint,60,opt,name=probe,proto3" json:"probe,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2496,6 +2509,13 @@ func (x *HeartbeatResponse) GetDataVersion() uint32 {
 func (x *HeartbeatResponse) GetCopiesPerNode() uint32 {
 	if x != nil {
 		return x.CopiesPerNode
+	}
+	return 0
+}
+
+func (x *HeartbeatResponse) GetProbe() uint64 {
+	if x != nil {
+		return x.Probe
 	}
 	return 0
 }
@@ -3912,7 +3932,7 @@ var File_metasrv_v1_heartbeat_proto protoreflect.FileDescriptor
 const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\n" +
 	"\x1ametasrv/v1/heartbeat.proto\x12\n" +
-	"metasrv.v1\x1a\x15metasrv/v1/fork.proto\x1a\x17metasrv/v1/header.proto\x1a\x1emetasrv/v1/health_report.proto\x1a\x1bmetasrv/v1/key_sample.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x18metasrv/v1/program.proto\x1a\x1dmetasrv/v1/shared_store.proto\x1a\x16metasrv/v1/table.proto\x1a\x1cmetasrv/v1/table_limit.proto\x1a\x1dmetasrv/v1/verification.proto\"\xcc\r\n" +
+	"metasrv.v1\x1a\x15metasrv/v1/fork.proto\x1a\x17metasrv/v1/header.proto\x1a\x1emetasrv/v1/health_report.proto\x1a\x1bmetasrv/v1/key_sample.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x18metasrv/v1/program.proto\x1a\x1dmetasrv/v1/shared_store.proto\x1a\x16metasrv/v1/table.proto\x1a\x1cmetasrv/v1/table_limit.proto\x1a\x1dmetasrv/v1/verification.proto\"\xf1\r\n" +
 	"\x10HeartbeatRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12$\n" +
 	"\x04peer\x18\x02 \x01(\v2\x10.metasrv.v1.PeerR\x04peer\x12\x1b\n" +
@@ -3950,11 +3970,13 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x06demand\x18/ \x01(\v2\x18.metasrv.v1.DemandReportR\x06demand\x12I\n" +
 	"\x12store_task_results\x180 \x03(\v2\x1b.metasrv.v1.StoreTaskResultR\x10storeTaskResults\x123\n" +
 	"\aprogram\x181 \x01(\v2\x19.metasrv.v1.ProgramReportR\aprogram\x12!\n" +
-	"\trehearsal\x182 \x01(\bH\x02R\trehearsal\x88\x01\x01B\t\n" +
+	"\trehearsal\x182 \x01(\bH\x02R\trehearsal\x88\x01\x01\x12\x19\n" +
+	"\x05probe\x18< \x01(\x04H\x03R\x05probe\x88\x01\x01B\t\n" +
 	"\a_digestB\x16\n" +
 	"\x14_storage_incarnationB\f\n" +
 	"\n" +
-	"_rehearsal\"G\n" +
+	"_rehearsalB\b\n" +
+	"\x06_probe\"G\n" +
 	"\vLeasePolicy\x12\x19\n" +
 	"\btable_id\x18\x01 \x01(\x04R\atableId\x12\x1d\n" +
 	"\n" +
@@ -4124,7 +4146,7 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error\"\x9f\t\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"\xb5\t\n" +
 	"\x11HeartbeatResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12\x18\n" +
 	"\apayload\x18\x02 \x03(\fR\apayload\x12\x1a\n" +
@@ -4153,7 +4175,8 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\vstore_tasks\x18, \x03(\v2\x15.metasrv.v1.StoreTaskR\n" +
 	"storeTasks\x12!\n" +
 	"\fdata_version\x18- \x01(\rR\vdataVersion\x12&\n" +
-	"\x0fcopies_per_node\x18. \x01(\rR\rcopiesPerNodeB\t\n" +
+	"\x0fcopies_per_node\x18. \x01(\rR\rcopiesPerNode\x12\x14\n" +
+	"\x05probe\x18< \x01(\x04R\x05probeB\t\n" +
 	"\a_digest\"\xe9\x05\n" +
 	"\vInstruction\x129\n" +
 	"\vdrop_region\x18\x01 \x01(\v2\x16.metasrv.v1.DropRegionH\x00R\n" +
