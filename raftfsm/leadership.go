@@ -110,13 +110,14 @@ func (n *Node) establishTermWithRetry(ctx context.Context) (Leadership, bool) {
 func (n *Node) establishTerm(ctx context.Context) (Leadership, error) {
 	for {
 		term := n.group.raft.CurrentTerm()
+		version := n.fsm.Applied.Position().Version
 		entry := state.Encode(&storagepb.Entry{
-			Version: n.fsm.Applied.Position().Version,
+			Version: version,
 			Term:    term,
 			Commands: []*storagepb.Command{{
 				Kind: storagepb.CommandKind_COMMAND_KIND_LEADER_ESTABLISHED,
 				Payload: state.Encode(&storagepb.LeaderEstablished{
-					Term: term, Member: n.self.record(), ProposedClusterId: cmp.Or(n.self.identity().Cluster, randomID()),
+					Term: term, Member: n.self.recordAt(version), ProposedClusterId: cmp.Or(n.self.identity().Cluster, randomID()),
 				}),
 			}},
 		})

@@ -35,6 +35,16 @@ func (lm *localMember) record() *storagepb.MemberRecord {
 	return cmp.Or(lm.recordOverride.Load(), lm.cfg.Member)
 }
 
+// recordAt returns the record without the fields that the given cluster version can't store.
+func (lm *localMember) recordAt(version uint32) *storagepb.MemberRecord {
+	record := lm.record()
+	if record.GetZone() != "" && version < machine.MemberZoneVersion {
+		record = proto.CloneOf(record)
+		record.Zone = ""
+	}
+	return record
+}
+
 // raftAddr returns the address at which the other members dial this one.
 func (lm *localMember) raftAddr() string { return lm.record().GetRaftAddr() }
 

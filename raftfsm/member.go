@@ -66,11 +66,14 @@ func (ms *membership) publishOwnRecord(ctx context.Context) {
 		}
 		stored, _ := ms.group.publishedRecord(ms.id)
 		term := ms.group.raft.CurrentTerm()
-		own := ms.self.record()
+		own := ms.self.recordAt(ms.applied.Position().Version)
 		if proto.Equal(stored, own) || accepted == term && proto.Equal(stored, before) {
 			continue
 		}
 		addr, leader := ms.group.raft.LeaderWithID()
+		if string(leader) == ms.id && stored != nil && stored.GetZone() != own.GetZone() { // the cluster version has risen in this term
+			_ = ms.proposeMemberRecord(ctx, own, term) // the next round retries
+		}
 		if leader == "" || string(leader) == ms.id {
 			continue // LeaderEstablished publishes the record of a leader
 		}
@@ -90,7 +93,7 @@ func (ms *membership) publishOwnRecord(ctx context.Context) {
 func (ms *membership) acceptMemberRecord(ctx context.Context, member *storagepb.MemberRecord) error {
 	known := &storagepb.MemberRecord{
 		Id: member.GetId(), RaftAddr: member.GetRaftAddr(), GrpcAddr: member.GetGrpcAddr(),
-		HttpAddr: member.GetHttpAddr(), Version: member.GetVersion(), CommandVersion: member.GetCommandVersion(),
+		HttpAddr: member.GetHttpAddr(), Version: member.GetVersion(), CommandVersion: member.GetCommandVersion(), Zone: member.GetZone(),
 	}
 	if err := ms.versions.checkMember(known); err != nil {
 		return err

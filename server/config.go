@@ -75,6 +75,8 @@ type Config struct {
 	// LeaderPriority is this member's priority for the metasrv leadership. With 0, it leads only if
 	// no other member can. nil means raftfsm.DefaultLeaderPriority.
 	LeaderPriority *uint32
+	// Zone is the zone in which the member runs, as in the label "zone" of nodes. It may be empty.
+	Zone string
 
 	// LogStore is the format of the raft log. It must match an existing data folder.
 	LogStore logstore.Kind

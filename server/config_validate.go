@@ -4,7 +4,9 @@ import (
 	"errors"
 	"strings"
 	"time"
+	"unicode/utf8"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/config"
 	"github.com/metasrv/metasrv/raftfsm"
@@ -36,6 +38,9 @@ func (c *Config) validateIdentity() error {
 		errs = append(errs, flagError("member-id", "is required; give each member a name of its own, for example m1"))
 	} else if err := member.ValidateID(c.NodeID); err != nil {
 		errs = append(errs, flagError("member-id", "%v", err))
+	}
+	if len(c.Zone) > metasrv.MaxNameLength || !utf8.ValidString(c.Zone) {
+		errs = append(errs, flagError("zone", "must be text of at most %d bytes, like the label zone of datanodes", metasrv.MaxNameLength))
 	}
 	if c.DataDir == "" {
 		errs = append(errs, flagError("data-dir", "is required; name a folder on a local disk that only this member uses"))

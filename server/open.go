@@ -46,7 +46,7 @@ func openNode(s *Server) (Node, error) {
 		DataDir:  cfg.DataDir,
 		RaftAddr: cfg.RaftAddr,
 		Member: &storagepb.MemberRecord{
-			Id: cfg.NodeID, RaftAddr: raftAddr, Version: cfg.Version,
+			Id: cfg.NodeID, RaftAddr: raftAddr, Version: cfg.Version, Zone: cfg.Zone,
 			GrpcAddr: cmp.Or(cfg.AdvertiseGRPCAddr, s.listeners.grpc.Addr().String()),
 			HttpAddr: httpAddrToAdvertise(cfg, s.listeners.http),
 		},

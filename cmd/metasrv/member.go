@@ -62,6 +62,8 @@ func (m *serverFlags) register(flags *pflag.FlagSet) {
 		"`DURATION` time without contact after which members elect another metasrv leader. The same for all members")
 	flags.Uint32Var(&m.priority, "leader-priority", raftfsm.DefaultLeaderPriority,
 		"`N` the working member with the highest number becomes the metasrv leader. 0: this member leads only if no other can")
+	flags.StringVar(&cfg.Zone, "zone", "",
+		"`NAME` zone of this member, as in the label zone of datanodes. metactl status uses it to name a silent zone (default none)")
 	flags.DurationVar(&cfg.Timing.DiskTimeout, "disk-timeout", cfg.Timing.DiskTimeout,
 		"`DURATION` longest time for a call to the disk. After that, the member ends, and the others go on. 0: no limit")
 	flags.StringVar(&cfg.PlatformURL, "platform-url", "",

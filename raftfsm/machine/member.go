@@ -19,6 +19,19 @@ const (
 // MemberPlanVersion is the command version that introduced the MemberPlan.
 const MemberPlanVersion = 4
 
+// MemberZoneVersion is the command version from which a member record may have a zone.
+const MemberZoneVersion = 6
+
+// minVersionForMember returns the command version that the member record in cmd requires.
+func minVersionForMember[C interface {
+	GetMember() *storagepb.MemberRecord
+}](cmd C) uint32 {
+	if cmd.GetMember().GetZone() != "" {
+		return MemberZoneVersion
+	}
+	return FirstVersion
+}
+
 func applyMemberPlan(tx state.Tx, plan *storagepb.MemberPlan) (*emptypb.Empty, error) {
 	putMemberPlan(tx, plan)
 	return &emptypb.Empty{}, nil

@@ -18,8 +18,9 @@ const (
 // systemApplier returns the applier for the built-in commands, which manage members and sessions.
 func (m *Machine) systemApplier() state.Applier {
 	return state.NewApplier(
-		state.On(storagepb.CommandKind_COMMAND_KIND_LEADER_ESTABLISHED, applyLeaderEstablished),
-		state.On(storagepb.CommandKind_COMMAND_KIND_PUBLISH_MEMBER, publishMember),
+		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_LEADER_ESTABLISHED, applyLeaderEstablished),
+			minVersionForMember[*storagepb.LeaderEstablished]),
+		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_PUBLISH_MEMBER, publishMember), minVersionForMember[*storagepb.PublishMember]),
 		state.On(storagepb.CommandKind_COMMAND_KIND_OPEN_SESSION, openSession),
 		state.On(storagepb.CommandKind_COMMAND_KIND_CLOSE_SESSION, closeSession),
 		state.On(storagepb.CommandKind_COMMAND_KIND_EXPIRE_SESSIONS, expireSessions),

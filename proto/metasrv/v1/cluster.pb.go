@@ -795,7 +795,10 @@ type Problem struct {
 	// Words in capitals are placeholders.
 	Command string `protobuf:"bytes,9,opt,name=command,proto3" json:"command,omitempty"`
 	// Set if rows of the database can't be written or read because of the problem.
-	Outage        *bool `protobuf:"varint,10,opt,name=outage,proto3,oneof" json:"outage,omitempty"`
+	Outage *bool `protobuf:"varint,10,opt,name=outage,proto3,oneof" json:"outage,omitempty"`
+	// The kind of the problem that explains this one, such as silent_zone. Show only that problem to
+	// operators.
+	PartOf        *string `protobuf:"bytes,11,opt,name=part_of,json=partOf,proto3,oneof" json:"part_of,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -898,6 +901,13 @@ func (x *Problem) GetOutage() bool {
 		return *x.Outage
 	}
 	return false
+}
+
+func (x *Problem) GetPartOf() string {
+	if x != nil && x.PartOf != nil {
+		return *x.PartOf
+	}
+	return ""
 }
 
 // ProblemSubject is an object that a problem is about.
@@ -1237,10 +1247,13 @@ func (x *GetHealthResponse) GetCauses() []*Problem {
 }
 
 type ListMembersRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Header        *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Header *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	// The metasrv leader asks these members now, and waits for at most 2 s. Each one that doesn't
+	// respond has a silent_ms. Releases up to 0.4.0 ignore it.
+	ProbeMemberIds []string `protobuf:"bytes,2,rep,name=probe_member_ids,json=probeMemberIds,proto3" json:"probe_member_ids,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ListMembersRequest) Reset() {
@@ -1276,6 +1289,13 @@ func (*ListMembersRequest) Descriptor() ([]byte, []int) {
 func (x *ListMembersRequest) GetHeader() *RequestHeader {
 	if x != nil {
 		return x.Header
+	}
+	return nil
+}
+
+func (x *ListMembersRequest) GetProbeMemberIds() []string {
+	if x != nil {
+		return x.ProbeMemberIds
 	}
 	return nil
 }
@@ -2403,7 +2423,9 @@ type StatsResponse struct {
 	Repair *RepairProgress `protobuf:"bytes,30,opt,name=repair,proto3,oneof" json:"repair,omitempty"`
 	// The zones and datanodes that are down. A cause is a notice if its datanodes have no replicas.
 	// Only the metasrv leader tells them.
-	Causes        []*Problem `protobuf:"bytes,31,rep,name=causes,proto3" json:"causes,omitempty"`
+	Causes []*Problem `protobuf:"bytes,31,rep,name=causes,proto3" json:"causes,omitempty"`
+	// Only the metasrv leader tells them.
+	SilentZones   []*SilentZone `protobuf:"bytes,40,rep,name=silent_zones,json=silentZones,proto3" json:"silent_zones,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2592,6 +2614,109 @@ func (x *StatsResponse) GetCauses() []*Problem {
 	return nil
 }
 
+func (x *StatsResponse) GetSilentZones() []*SilentZone {
+	if x != nil {
+		return x.SilentZones
+	}
+	return nil
+}
+
+// SilentZone is a zone in which no node and no member responds to the metasrv leader.
+type SilentZone struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// When its last process fell silent, in milliseconds since 1970-01-01 UTC.
+	SinceMs     int64    `protobuf:"varint,2,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	DatanodeIds []uint64 `protobuf:"varint,3,rep,packed,name=datanode_ids,json=datanodeIds,proto3" json:"datanode_ids,omitempty"`
+	FrontendIds []uint64 `protobuf:"varint,4,rep,packed,name=frontend_ids,json=frontendIds,proto3" json:"frontend_ids,omitempty"`
+	MemberIds   []string `protobuf:"bytes,5,rep,name=member_ids,json=memberIds,proto3" json:"member_ids,omitempty"`
+	// Members without a zone that fell silent at the same time.
+	PresumedMemberIds []string `protobuf:"bytes,6,rep,name=presumed_member_ids,json=presumedMemberIds,proto3" json:"presumed_member_ids,omitempty"`
+	// True while a datanode may still have a lease.
+	FailingOver   bool `protobuf:"varint,7,opt,name=failing_over,json=failingOver,proto3" json:"failing_over,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SilentZone) Reset() {
+	*x = SilentZone{}
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SilentZone) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SilentZone) ProtoMessage() {}
+
+func (x *SilentZone) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SilentZone.ProtoReflect.Descriptor instead.
+func (*SilentZone) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *SilentZone) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SilentZone) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
+func (x *SilentZone) GetDatanodeIds() []uint64 {
+	if x != nil {
+		return x.DatanodeIds
+	}
+	return nil
+}
+
+func (x *SilentZone) GetFrontendIds() []uint64 {
+	if x != nil {
+		return x.FrontendIds
+	}
+	return nil
+}
+
+func (x *SilentZone) GetMemberIds() []string {
+	if x != nil {
+		return x.MemberIds
+	}
+	return nil
+}
+
+func (x *SilentZone) GetPresumedMemberIds() []string {
+	if x != nil {
+		return x.PresumedMemberIds
+	}
+	return nil
+}
+
+func (x *SilentZone) GetFailingOver() bool {
+	if x != nil {
+		return x.FailingOver
+	}
+	return false
+}
+
 // RepairProgress describes the replicas that metasrv rebuilds by itself.
 type RepairProgress struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2615,7 +2740,7 @@ type RepairProgress struct {
 
 func (x *RepairProgress) Reset() {
 	*x = RepairProgress{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[24]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2627,7 +2752,7 @@ func (x *RepairProgress) String() string {
 func (*RepairProgress) ProtoMessage() {}
 
 func (x *RepairProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[24]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2640,7 +2765,7 @@ func (x *RepairProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairProgress.ProtoReflect.Descriptor instead.
 func (*RepairProgress) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RepairProgress) GetReplicas() uint64 {
@@ -2722,14 +2847,16 @@ type RegionRemedy struct {
 	// For REGION_STEP_START_NODE: the ids of all datanodes to start, if there are several.
 	Nodes *NameSample `protobuf:"bytes,10,opt,name=nodes,proto3,oneof" json:"nodes,omitempty"`
 	// The full names of the public tables with regions in this condition. Absent in short_remedy.
-	Tables        *NameSample `protobuf:"bytes,11,opt,name=tables,proto3,oneof" json:"tables,omitempty"`
+	Tables *NameSample `protobuf:"bytes,11,opt,name=tables,proto3,oneof" json:"tables,omitempty"`
+	// For REGION_STEP_START_NODE: set if all datanodes to start are in StatsResponse.silent_zones.
+	InSilentZones *bool `protobuf:"varint,12,opt,name=in_silent_zones,json=inSilentZones,proto3,oneof" json:"in_silent_zones,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RegionRemedy) Reset() {
 	*x = RegionRemedy{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[25]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2741,7 +2868,7 @@ func (x *RegionRemedy) String() string {
 func (*RegionRemedy) ProtoMessage() {}
 
 func (x *RegionRemedy) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[25]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2754,7 +2881,7 @@ func (x *RegionRemedy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionRemedy.ProtoReflect.Descriptor instead.
 func (*RegionRemedy) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RegionRemedy) GetStep() RegionStep {
@@ -2834,6 +2961,13 @@ func (x *RegionRemedy) GetTables() *NameSample {
 	return nil
 }
 
+func (x *RegionRemedy) GetInSilentZones() bool {
+	if x != nil && x.InSilentZones != nil {
+		return *x.InSilentZones
+	}
+	return false
+}
+
 // NameSample is the beginning of a list that may be long.
 type NameSample struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2847,7 +2981,7 @@ type NameSample struct {
 
 func (x *NameSample) Reset() {
 	*x = NameSample{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[26]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2859,7 +2993,7 @@ func (x *NameSample) String() string {
 func (*NameSample) ProtoMessage() {}
 
 func (x *NameSample) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[26]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2872,7 +3006,7 @@ func (x *NameSample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NameSample.ProtoReflect.Descriptor instead.
 func (*NameSample) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *NameSample) GetNames() []string {
@@ -2898,7 +3032,7 @@ type OpenSessionRequest struct {
 
 func (x *OpenSessionRequest) Reset() {
 	*x = OpenSessionRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[27]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2910,7 +3044,7 @@ func (x *OpenSessionRequest) String() string {
 func (*OpenSessionRequest) ProtoMessage() {}
 
 func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[27]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2923,7 +3057,7 @@ func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionRequest.ProtoReflect.Descriptor instead.
 func (*OpenSessionRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *OpenSessionRequest) GetHeader() *RequestHeader {
@@ -2943,7 +3077,7 @@ type OpenSessionResponse struct {
 
 func (x *OpenSessionResponse) Reset() {
 	*x = OpenSessionResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[28]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2955,7 +3089,7 @@ func (x *OpenSessionResponse) String() string {
 func (*OpenSessionResponse) ProtoMessage() {}
 
 func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[28]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2968,7 +3102,7 @@ func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionResponse.ProtoReflect.Descriptor instead.
 func (*OpenSessionResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *OpenSessionResponse) GetHeader() *ResponseHeader {
@@ -2995,7 +3129,7 @@ type CloseSessionRequest struct {
 
 func (x *CloseSessionRequest) Reset() {
 	*x = CloseSessionRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[29]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3007,7 +3141,7 @@ func (x *CloseSessionRequest) String() string {
 func (*CloseSessionRequest) ProtoMessage() {}
 
 func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[29]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3020,7 +3154,7 @@ func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionRequest.ProtoReflect.Descriptor instead.
 func (*CloseSessionRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CloseSessionRequest) GetHeader() *RequestHeader {
@@ -3046,7 +3180,7 @@ type CloseSessionResponse struct {
 
 func (x *CloseSessionResponse) Reset() {
 	*x = CloseSessionResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[30]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3058,7 +3192,7 @@ func (x *CloseSessionResponse) String() string {
 func (*CloseSessionResponse) ProtoMessage() {}
 
 func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[30]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3071,7 +3205,7 @@ func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionResponse.ProtoReflect.Descriptor instead.
 func (*CloseSessionResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CloseSessionResponse) GetHeader() *ResponseHeader {
@@ -3097,7 +3231,7 @@ type WatchNodesRequest struct {
 
 func (x *WatchNodesRequest) Reset() {
 	*x = WatchNodesRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[31]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3109,7 +3243,7 @@ func (x *WatchNodesRequest) String() string {
 func (*WatchNodesRequest) ProtoMessage() {}
 
 func (x *WatchNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[31]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3122,7 +3256,7 @@ func (x *WatchNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchNodesRequest.ProtoReflect.Descriptor instead.
 func (*WatchNodesRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *WatchNodesRequest) GetHeader() *RequestHeader {
@@ -3167,7 +3301,7 @@ type WatchNodesResponse struct {
 
 func (x *WatchNodesResponse) Reset() {
 	*x = WatchNodesResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[32]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3179,7 +3313,7 @@ func (x *WatchNodesResponse) String() string {
 func (*WatchNodesResponse) ProtoMessage() {}
 
 func (x *WatchNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[32]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3192,7 +3326,7 @@ func (x *WatchNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchNodesResponse.ProtoReflect.Descriptor instead.
 func (*WatchNodesResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{32}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *WatchNodesResponse) GetHeader() *ResponseHeader {
@@ -3231,7 +3365,7 @@ type NodeEvent struct {
 
 func (x *NodeEvent) Reset() {
 	*x = NodeEvent{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[33]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3243,7 +3377,7 @@ func (x *NodeEvent) String() string {
 func (*NodeEvent) ProtoMessage() {}
 
 func (x *NodeEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[33]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3256,7 +3390,7 @@ func (x *NodeEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeEvent.ProtoReflect.Descriptor instead.
 func (*NodeEvent) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{33}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *NodeEvent) GetRevision() uint64 {
@@ -3344,7 +3478,7 @@ type ClusterConfig struct {
 
 func (x *ClusterConfig) Reset() {
 	*x = ClusterConfig{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[34]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3356,7 +3490,7 @@ func (x *ClusterConfig) String() string {
 func (*ClusterConfig) ProtoMessage() {}
 
 func (x *ClusterConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[34]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3369,7 +3503,7 @@ func (x *ClusterConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterConfig.ProtoReflect.Descriptor instead.
 func (*ClusterConfig) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{34}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ClusterConfig) GetMaintenance() *MaintenanceMode {
@@ -3454,7 +3588,7 @@ type MaintenanceMode struct {
 
 func (x *MaintenanceMode) Reset() {
 	*x = MaintenanceMode{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[35]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3466,7 +3600,7 @@ func (x *MaintenanceMode) String() string {
 func (*MaintenanceMode) ProtoMessage() {}
 
 func (x *MaintenanceMode) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[35]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3479,7 +3613,7 @@ func (x *MaintenanceMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MaintenanceMode.ProtoReflect.Descriptor instead.
 func (*MaintenanceMode) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{35}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *MaintenanceMode) GetReason() string {
@@ -3505,7 +3639,7 @@ type GetConfigRequest struct {
 
 func (x *GetConfigRequest) Reset() {
 	*x = GetConfigRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[36]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3517,7 +3651,7 @@ func (x *GetConfigRequest) String() string {
 func (*GetConfigRequest) ProtoMessage() {}
 
 func (x *GetConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[36]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3530,7 +3664,7 @@ func (x *GetConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigRequest.ProtoReflect.Descriptor instead.
 func (*GetConfigRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{36}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *GetConfigRequest) GetHeader() *RequestHeader {
@@ -3554,7 +3688,7 @@ type GetConfigResponse struct {
 
 func (x *GetConfigResponse) Reset() {
 	*x = GetConfigResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[37]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3566,7 +3700,7 @@ func (x *GetConfigResponse) String() string {
 func (*GetConfigResponse) ProtoMessage() {}
 
 func (x *GetConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[37]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3579,7 +3713,7 @@ func (x *GetConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigResponse.ProtoReflect.Descriptor instead.
 func (*GetConfigResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{37}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *GetConfigResponse) GetHeader() *ResponseHeader {
@@ -3625,7 +3759,7 @@ type FailoverStatus struct {
 
 func (x *FailoverStatus) Reset() {
 	*x = FailoverStatus{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[38]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3637,7 +3771,7 @@ func (x *FailoverStatus) String() string {
 func (*FailoverStatus) ProtoMessage() {}
 
 func (x *FailoverStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[38]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3650,7 +3784,7 @@ func (x *FailoverStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailoverStatus.ProtoReflect.Descriptor instead.
 func (*FailoverStatus) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{38}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *FailoverStatus) GetPaused() string {
@@ -3695,7 +3829,7 @@ type ConfigureRequest struct {
 
 func (x *ConfigureRequest) Reset() {
 	*x = ConfigureRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[39]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3707,7 +3841,7 @@ func (x *ConfigureRequest) String() string {
 func (*ConfigureRequest) ProtoMessage() {}
 
 func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[39]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3720,7 +3854,7 @@ func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{39}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ConfigureRequest) GetHeader() *RequestHeader {
@@ -3893,7 +4027,7 @@ type EndMaintenance struct {
 
 func (x *EndMaintenance) Reset() {
 	*x = EndMaintenance{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[40]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3905,7 +4039,7 @@ func (x *EndMaintenance) String() string {
 func (*EndMaintenance) ProtoMessage() {}
 
 func (x *EndMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[40]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3918,7 +4052,7 @@ func (x *EndMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndMaintenance.ProtoReflect.Descriptor instead.
 func (*EndMaintenance) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{40}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{41}
 }
 
 type ConfigureResponse struct {
@@ -3931,7 +4065,7 @@ type ConfigureResponse struct {
 
 func (x *ConfigureResponse) Reset() {
 	*x = ConfigureResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[41]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3943,7 +4077,7 @@ func (x *ConfigureResponse) String() string {
 func (*ConfigureResponse) ProtoMessage() {}
 
 func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[41]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3956,7 +4090,7 @@ func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{41}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ConfigureResponse) GetHeader() *ResponseHeader {
@@ -3986,7 +4120,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[42]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3998,7 +4132,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[42]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4011,7 +4145,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{42}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ListGroupsRequest) GetHeader() *RequestHeader {
@@ -4049,7 +4183,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[43]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4061,7 +4195,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[43]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4074,7 +4208,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{43}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ListGroupsResponse) GetHeader() *ResponseHeader {
@@ -4118,7 +4252,7 @@ type GroupInfo struct {
 
 func (x *GroupInfo) Reset() {
 	*x = GroupInfo{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[44]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4130,7 +4264,7 @@ func (x *GroupInfo) String() string {
 func (*GroupInfo) ProtoMessage() {}
 
 func (x *GroupInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[44]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4143,7 +4277,7 @@ func (x *GroupInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupInfo.ProtoReflect.Descriptor instead.
 func (*GroupInfo) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{44}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *GroupInfo) GetStatus() *GroupStatus {
@@ -4196,7 +4330,7 @@ type ElectGroupWriterRequest struct {
 
 func (x *ElectGroupWriterRequest) Reset() {
 	*x = ElectGroupWriterRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[45]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4208,7 +4342,7 @@ func (x *ElectGroupWriterRequest) String() string {
 func (*ElectGroupWriterRequest) ProtoMessage() {}
 
 func (x *ElectGroupWriterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[45]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4221,7 +4355,7 @@ func (x *ElectGroupWriterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectGroupWriterRequest.ProtoReflect.Descriptor instead.
 func (*ElectGroupWriterRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{45}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ElectGroupWriterRequest) GetHeader() *RequestHeader {
@@ -4262,7 +4396,7 @@ type ElectGroupWriterResponse struct {
 
 func (x *ElectGroupWriterResponse) Reset() {
 	*x = ElectGroupWriterResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[46]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4274,7 +4408,7 @@ func (x *ElectGroupWriterResponse) String() string {
 func (*ElectGroupWriterResponse) ProtoMessage() {}
 
 func (x *ElectGroupWriterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[46]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4287,7 +4421,7 @@ func (x *ElectGroupWriterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectGroupWriterResponse.ProtoReflect.Descriptor instead.
 func (*ElectGroupWriterResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{46}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ElectGroupWriterResponse) GetHeader() *ResponseHeader {
@@ -4330,7 +4464,7 @@ type GetLoadRequest struct {
 
 func (x *GetLoadRequest) Reset() {
 	*x = GetLoadRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[47]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4342,7 +4476,7 @@ func (x *GetLoadRequest) String() string {
 func (*GetLoadRequest) ProtoMessage() {}
 
 func (x *GetLoadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[47]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4355,7 +4489,7 @@ func (x *GetLoadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadRequest.ProtoReflect.Descriptor instead.
 func (*GetLoadRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{47}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *GetLoadRequest) GetHeader() *RequestHeader {
@@ -4468,7 +4602,7 @@ type GetLoadResponse struct {
 
 func (x *GetLoadResponse) Reset() {
 	*x = GetLoadResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[48]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4480,7 +4614,7 @@ func (x *GetLoadResponse) String() string {
 func (*GetLoadResponse) ProtoMessage() {}
 
 func (x *GetLoadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[48]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4493,7 +4627,7 @@ func (x *GetLoadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadResponse.ProtoReflect.Descriptor instead.
 func (*GetLoadResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{48}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *GetLoadResponse) GetHeader() *ResponseHeader {
@@ -4565,7 +4699,7 @@ type LoadRate struct {
 
 func (x *LoadRate) Reset() {
 	*x = LoadRate{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[49]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4577,7 +4711,7 @@ func (x *LoadRate) String() string {
 func (*LoadRate) ProtoMessage() {}
 
 func (x *LoadRate) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[49]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4590,7 +4724,7 @@ func (x *LoadRate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadRate.ProtoReflect.Descriptor instead.
 func (*LoadRate) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{49}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *LoadRate) GetRcusPerSecond() float64 {
@@ -4624,7 +4758,7 @@ type LoadInterval struct {
 
 func (x *LoadInterval) Reset() {
 	*x = LoadInterval{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[50]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4636,7 +4770,7 @@ func (x *LoadInterval) String() string {
 func (*LoadInterval) ProtoMessage() {}
 
 func (x *LoadInterval) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[50]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4649,7 +4783,7 @@ func (x *LoadInterval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadInterval.ProtoReflect.Descriptor instead.
 func (*LoadInterval) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{50}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *LoadInterval) GetStartMs() int64 {
@@ -4698,7 +4832,7 @@ type LoadForecast struct {
 
 func (x *LoadForecast) Reset() {
 	*x = LoadForecast{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[51]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4710,7 +4844,7 @@ func (x *LoadForecast) String() string {
 func (*LoadForecast) ProtoMessage() {}
 
 func (x *LoadForecast) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[51]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4723,7 +4857,7 @@ func (x *LoadForecast) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadForecast.ProtoReflect.Descriptor instead.
 func (*LoadForecast) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{51}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *LoadForecast) GetAheadMs() uint64 {
@@ -4767,7 +4901,7 @@ type ListLoadsRequest struct {
 
 func (x *ListLoadsRequest) Reset() {
 	*x = ListLoadsRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[52]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4779,7 +4913,7 @@ func (x *ListLoadsRequest) String() string {
 func (*ListLoadsRequest) ProtoMessage() {}
 
 func (x *ListLoadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[52]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4792,7 +4926,7 @@ func (x *ListLoadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLoadsRequest.ProtoReflect.Descriptor instead.
 func (*ListLoadsRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{52}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ListLoadsRequest) GetHeader() *RequestHeader {
@@ -4830,7 +4964,7 @@ type ListLoadsResponse struct {
 
 func (x *ListLoadsResponse) Reset() {
 	*x = ListLoadsResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[53]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4842,7 +4976,7 @@ func (x *ListLoadsResponse) String() string {
 func (*ListLoadsResponse) ProtoMessage() {}
 
 func (x *ListLoadsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[53]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4855,7 +4989,7 @@ func (x *ListLoadsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLoadsResponse.ProtoReflect.Descriptor instead.
 func (*ListLoadsResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{53}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ListLoadsResponse) GetHeader() *ResponseHeader {
@@ -4900,7 +5034,7 @@ type RegionLoads struct {
 
 func (x *RegionLoads) Reset() {
 	*x = RegionLoads{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[54]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4912,7 +5046,7 @@ func (x *RegionLoads) String() string {
 func (*RegionLoads) ProtoMessage() {}
 
 func (x *RegionLoads) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[54]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4925,7 +5059,7 @@ func (x *RegionLoads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionLoads.ProtoReflect.Descriptor instead.
 func (*RegionLoads) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{54}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RegionLoads) GetRegionId() uint64 {
@@ -5026,7 +5160,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"client_cas\x18\n" +
 	" \x01(\tR\tclientCas\x12\x19\n" +
 	"\bpeer_cas\x18\v \x01(\tR\apeerCasB\x17\n" +
-	"\x15_revoked_certificates\"\xe4\x02\n" +
+	"\x15_revoked_certificates\"\x8e\x03\n" +
 	"\aProblem\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
 	"\x06member\x18\x02 \x01(\tR\x06member\x12\x12\n" +
@@ -5038,8 +5172,11 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x05steps\x18\b \x03(\v2\x13.metasrv.v1.FixStepR\x05steps\x12\x18\n" +
 	"\acommand\x18\t \x01(\tR\acommand\x12\x1b\n" +
 	"\x06outage\x18\n" +
-	" \x01(\bH\x00R\x06outage\x88\x01\x01B\t\n" +
-	"\a_outage\"4\n" +
+	" \x01(\bH\x00R\x06outage\x88\x01\x01\x12\x1c\n" +
+	"\apart_of\x18\v \x01(\tH\x01R\x06partOf\x88\x01\x01B\t\n" +
+	"\a_outageB\n" +
+	"\n" +
+	"\b_part_of\"4\n" +
 	"\x0eProblemSubject\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\";\n" +
@@ -5063,9 +5200,10 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x06outage\x18\t \x01(\bR\x06outage\x12+\n" +
 	"\x06causes\x18\n" +
 	" \x03(\v2\x13.metasrv.v1.ProblemR\x06causesB\x14\n" +
-	"\x12_datanode_failures\"G\n" +
+	"\x12_datanode_failures\"q\n" +
 	"\x12ListMembersRequest\x121\n" +
-	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xa8\x01\n" +
+	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12(\n" +
+	"\x10probe_member_ids\x18\x02 \x03(\tR\x0eprobeMemberIds\"\xa8\x01\n" +
 	"\x13ListMembersResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12,\n" +
 	"\amembers\x18\x02 \x03(\v2\x12.metasrv.v1.MemberR\amembers\x12/\n" +
@@ -5155,7 +5293,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x06region\x18\x02 \x01(\v2\x16.metasrv.v1.RegionInfoR\x06region\x123\n" +
 	"\tprocedure\x18\x03 \x01(\v2\x15.metasrv.v1.ProcedureR\tprocedure\"A\n" +
 	"\fStatsRequest\x121\n" +
-	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\x8f\b\n" +
+	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xca\b\n" +
 	"\rStatsResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12\x1a\n" +
 	"\bcatalogs\x18\x02 \x01(\x04R\bcatalogs\x12\x18\n" +
@@ -5182,11 +5320,22 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x11read_only_regions\x18\x1c \x01(\x04H\x01R\x0freadOnlyRegions\x88\x01\x01\x12G\n" +
 	"\x10read_only_remedy\x18\x1d \x01(\v2\x18.metasrv.v1.RegionRemedyH\x02R\x0ereadOnlyRemedy\x88\x01\x01\x127\n" +
 	"\x06repair\x18\x1e \x01(\v2\x1a.metasrv.v1.RepairProgressH\x03R\x06repair\x88\x01\x01\x12+\n" +
-	"\x06causes\x18\x1f \x03(\v2\x13.metasrv.v1.ProblemR\x06causesB\x14\n" +
+	"\x06causes\x18\x1f \x03(\v2\x13.metasrv.v1.ProblemR\x06causes\x129\n" +
+	"\fsilent_zones\x18( \x03(\v2\x16.metasrv.v1.SilentZoneR\vsilentZonesB\x14\n" +
 	"\x12_datanode_failuresB\x14\n" +
 	"\x12_read_only_regionsB\x13\n" +
 	"\x11_read_only_remedyB\t\n" +
-	"\a_repair\"\x9f\x02\n" +
+	"\a_repair\"\xf3\x01\n" +
+	"\n" +
+	"SilentZone\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
+	"\bsince_ms\x18\x02 \x01(\x03R\asinceMs\x12!\n" +
+	"\fdatanode_ids\x18\x03 \x03(\x04R\vdatanodeIds\x12!\n" +
+	"\ffrontend_ids\x18\x04 \x03(\x04R\vfrontendIds\x12\x1d\n" +
+	"\n" +
+	"member_ids\x18\x05 \x03(\tR\tmemberIds\x12.\n" +
+	"\x13presumed_member_ids\x18\x06 \x03(\tR\x11presumedMemberIds\x12!\n" +
+	"\ffailing_over\x18\a \x01(\bR\vfailingOver\"\x9f\x02\n" +
 	"\x0eRepairProgress\x12\x1a\n" +
 	"\breplicas\x18\x01 \x01(\x04R\breplicas\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x18\n" +
@@ -5197,7 +5346,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"durationMs\x127\n" +
 	"\x18assumed_bytes_per_second\x18\x06 \x01(\x04R\x15assumedBytesPerSecond\x12\x1a\n" +
 	"\bobstacle\x18\a \x01(\tR\bobstacle\x12)\n" +
-	"\x10obstacle_command\x18\b \x01(\tR\x0fobstacleCommand\"\xf2\x03\n" +
+	"\x10obstacle_command\x18\b \x01(\tR\x0fobstacleCommand\"\xb3\x04\n" +
 	"\fRegionRemedy\x12*\n" +
 	"\x04step\x18\x01 \x01(\x0e2\x16.metasrv.v1.RegionStepR\x04step\x12\x18\n" +
 	"\aregions\x18\x02 \x01(\x04R\aregions\x12\x1b\n" +
@@ -5210,13 +5359,15 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x0fdrained_node_id\x18\t \x01(\x04H\x02R\rdrainedNodeId\x88\x01\x01\x121\n" +
 	"\x05nodes\x18\n" +
 	" \x01(\v2\x16.metasrv.v1.NameSampleH\x03R\x05nodes\x88\x01\x01\x123\n" +
-	"\x06tables\x18\v \x01(\v2\x16.metasrv.v1.NameSampleH\x04R\x06tables\x88\x01\x01B\x10\n" +
+	"\x06tables\x18\v \x01(\v2\x16.metasrv.v1.NameSampleH\x04R\x06tables\x88\x01\x01\x12+\n" +
+	"\x0fin_silent_zones\x18\f \x01(\bH\x05R\rinSilentZones\x88\x01\x01B\x10\n" +
 	"\x0e_drain_blockedB\f\n" +
 	"\n" +
 	"_no_targetB\x12\n" +
 	"\x10_drained_node_idB\b\n" +
 	"\x06_nodesB\t\n" +
-	"\a_tables\"8\n" +
+	"\a_tablesB\x12\n" +
+	"\x10_in_silent_zones\"8\n" +
 	"\n" +
 	"NameSample\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12\x14\n" +
@@ -5462,7 +5613,7 @@ func file_metasrv_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_metasrv_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
+var file_metasrv_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
 var file_metasrv_v1_cluster_proto_goTypes = []any{
 	(ProblemSeverity)(0),               // 0: metasrv.v1.ProblemSeverity
 	(NodeState)(0),                     // 1: metasrv.v1.NodeState
@@ -5492,100 +5643,101 @@ var file_metasrv_v1_cluster_proto_goTypes = []any{
 	(*GetRegionResponse)(nil),          // 25: metasrv.v1.GetRegionResponse
 	(*StatsRequest)(nil),               // 26: metasrv.v1.StatsRequest
 	(*StatsResponse)(nil),              // 27: metasrv.v1.StatsResponse
-	(*RepairProgress)(nil),             // 28: metasrv.v1.RepairProgress
-	(*RegionRemedy)(nil),               // 29: metasrv.v1.RegionRemedy
-	(*NameSample)(nil),                 // 30: metasrv.v1.NameSample
-	(*OpenSessionRequest)(nil),         // 31: metasrv.v1.OpenSessionRequest
-	(*OpenSessionResponse)(nil),        // 32: metasrv.v1.OpenSessionResponse
-	(*CloseSessionRequest)(nil),        // 33: metasrv.v1.CloseSessionRequest
-	(*CloseSessionResponse)(nil),       // 34: metasrv.v1.CloseSessionResponse
-	(*WatchNodesRequest)(nil),          // 35: metasrv.v1.WatchNodesRequest
-	(*WatchNodesResponse)(nil),         // 36: metasrv.v1.WatchNodesResponse
-	(*NodeEvent)(nil),                  // 37: metasrv.v1.NodeEvent
-	(*ClusterConfig)(nil),              // 38: metasrv.v1.ClusterConfig
-	(*MaintenanceMode)(nil),            // 39: metasrv.v1.MaintenanceMode
-	(*GetConfigRequest)(nil),           // 40: metasrv.v1.GetConfigRequest
-	(*GetConfigResponse)(nil),          // 41: metasrv.v1.GetConfigResponse
-	(*FailoverStatus)(nil),             // 42: metasrv.v1.FailoverStatus
-	(*ConfigureRequest)(nil),           // 43: metasrv.v1.ConfigureRequest
-	(*EndMaintenance)(nil),             // 44: metasrv.v1.EndMaintenance
-	(*ConfigureResponse)(nil),          // 45: metasrv.v1.ConfigureResponse
-	(*ListGroupsRequest)(nil),          // 46: metasrv.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),         // 47: metasrv.v1.ListGroupsResponse
-	(*GroupInfo)(nil),                  // 48: metasrv.v1.GroupInfo
-	(*ElectGroupWriterRequest)(nil),    // 49: metasrv.v1.ElectGroupWriterRequest
-	(*ElectGroupWriterResponse)(nil),   // 50: metasrv.v1.ElectGroupWriterResponse
-	(*GetLoadRequest)(nil),             // 51: metasrv.v1.GetLoadRequest
-	(*GetLoadResponse)(nil),            // 52: metasrv.v1.GetLoadResponse
-	(*LoadRate)(nil),                   // 53: metasrv.v1.LoadRate
-	(*LoadInterval)(nil),               // 54: metasrv.v1.LoadInterval
-	(*LoadForecast)(nil),               // 55: metasrv.v1.LoadForecast
-	(*ListLoadsRequest)(nil),           // 56: metasrv.v1.ListLoadsRequest
-	(*ListLoadsResponse)(nil),          // 57: metasrv.v1.ListLoadsResponse
-	(*RegionLoads)(nil),                // 58: metasrv.v1.RegionLoads
-	(*RequestHeader)(nil),              // 59: metasrv.v1.RequestHeader
-	(*ResponseHeader)(nil),             // 60: metasrv.v1.ResponseHeader
-	(*Member)(nil),                     // 61: metasrv.v1.Member
-	(*Peer)(nil),                       // 62: metasrv.v1.Peer
-	(*NodeInfo)(nil),                   // 63: metasrv.v1.NodeInfo
-	(*NodeStat)(nil),                   // 64: metasrv.v1.NodeStat
-	(*ReplicaStat)(nil),                // 65: metasrv.v1.ReplicaStat
-	(Ability)(0),                       // 66: metasrv.v1.Ability
-	(NodeRole)(0),                      // 67: metasrv.v1.NodeRole
-	(ReplicaRole)(0),                   // 68: metasrv.v1.ReplicaRole
-	(*RegionStat)(nil),                 // 69: metasrv.v1.RegionStat
-	(*TableName)(nil),                  // 70: metasrv.v1.TableName
-	(TableState)(0),                    // 71: metasrv.v1.TableState
-	(*Procedure)(nil),                  // 72: metasrv.v1.Procedure
-	(*GroupStatus)(nil),                // 73: metasrv.v1.GroupStatus
-	(*StartProcedureRequest)(nil),      // 74: metasrv.v1.StartProcedureRequest
-	(*TruncateTableRequest)(nil),       // 75: metasrv.v1.TruncateTableRequest
-	(*ConfirmTruncationRequest)(nil),   // 76: metasrv.v1.ConfirmTruncationRequest
-	(*ListEventsRequest)(nil),          // 77: metasrv.v1.ListEventsRequest
-	(*ListProceduresRequest)(nil),      // 78: metasrv.v1.ListProceduresRequest
-	(*GetProcedureRequest)(nil),        // 79: metasrv.v1.GetProcedureRequest
-	(*CancelProcedureRequest)(nil),     // 80: metasrv.v1.CancelProcedureRequest
-	(*RecoverRegionsRequest)(nil),      // 81: metasrv.v1.RecoverRegionsRequest
-	(*VerifyRegionsRequest)(nil),       // 82: metasrv.v1.VerifyRegionsRequest
-	(*CheckVerificationRequest)(nil),   // 83: metasrv.v1.CheckVerificationRequest
-	(*CheckStopRequest)(nil),           // 84: metasrv.v1.CheckStopRequest
-	(*ReserveStopRequest)(nil),         // 85: metasrv.v1.ReserveStopRequest
-	(*ReleaseStopRequest)(nil),         // 86: metasrv.v1.ReleaseStopRequest
-	(*UndrainNodeRequest)(nil),         // 87: metasrv.v1.UndrainNodeRequest
-	(*GetDataVersionsRequest)(nil),     // 88: metasrv.v1.GetDataVersionsRequest
-	(*HoldDataVersionRequest)(nil),     // 89: metasrv.v1.HoldDataVersionRequest
-	(*ReleaseDataVersionRequest)(nil),  // 90: metasrv.v1.ReleaseDataVersionRequest
-	(*GetTableStatsRequest)(nil),       // 91: metasrv.v1.GetTableStatsRequest
-	(*GetBackupStatusRequest)(nil),     // 92: metasrv.v1.GetBackupStatusRequest
-	(*GetTopLoadRequest)(nil),          // 93: metasrv.v1.GetTopLoadRequest
-	(*GetHeatMapRequest)(nil),          // 94: metasrv.v1.GetHeatMapRequest
-	(*StartProcedureResponse)(nil),     // 95: metasrv.v1.StartProcedureResponse
-	(*TruncateTableResponse)(nil),      // 96: metasrv.v1.TruncateTableResponse
-	(*ConfirmTruncationResponse)(nil),  // 97: metasrv.v1.ConfirmTruncationResponse
-	(*ListEventsResponse)(nil),         // 98: metasrv.v1.ListEventsResponse
-	(*ListProceduresResponse)(nil),     // 99: metasrv.v1.ListProceduresResponse
-	(*GetProcedureResponse)(nil),       // 100: metasrv.v1.GetProcedureResponse
-	(*CancelProcedureResponse)(nil),    // 101: metasrv.v1.CancelProcedureResponse
-	(*RecoverRegionsResponse)(nil),     // 102: metasrv.v1.RecoverRegionsResponse
-	(*VerifyRegionsResponse)(nil),      // 103: metasrv.v1.VerifyRegionsResponse
-	(*CheckVerificationResponse)(nil),  // 104: metasrv.v1.CheckVerificationResponse
-	(*CheckStopResponse)(nil),          // 105: metasrv.v1.CheckStopResponse
-	(*ReserveStopResponse)(nil),        // 106: metasrv.v1.ReserveStopResponse
-	(*ReleaseStopResponse)(nil),        // 107: metasrv.v1.ReleaseStopResponse
-	(*UndrainNodeResponse)(nil),        // 108: metasrv.v1.UndrainNodeResponse
-	(*GetDataVersionsResponse)(nil),    // 109: metasrv.v1.GetDataVersionsResponse
-	(*HoldDataVersionResponse)(nil),    // 110: metasrv.v1.HoldDataVersionResponse
-	(*ReleaseDataVersionResponse)(nil), // 111: metasrv.v1.ReleaseDataVersionResponse
-	(*GetTableStatsResponse)(nil),      // 112: metasrv.v1.GetTableStatsResponse
-	(*GetBackupStatusResponse)(nil),    // 113: metasrv.v1.GetBackupStatusResponse
-	(*GetTopLoadResponse)(nil),         // 114: metasrv.v1.GetTopLoadResponse
-	(*GetHeatMapResponse)(nil),         // 115: metasrv.v1.GetHeatMapResponse
+	(*SilentZone)(nil),                 // 28: metasrv.v1.SilentZone
+	(*RepairProgress)(nil),             // 29: metasrv.v1.RepairProgress
+	(*RegionRemedy)(nil),               // 30: metasrv.v1.RegionRemedy
+	(*NameSample)(nil),                 // 31: metasrv.v1.NameSample
+	(*OpenSessionRequest)(nil),         // 32: metasrv.v1.OpenSessionRequest
+	(*OpenSessionResponse)(nil),        // 33: metasrv.v1.OpenSessionResponse
+	(*CloseSessionRequest)(nil),        // 34: metasrv.v1.CloseSessionRequest
+	(*CloseSessionResponse)(nil),       // 35: metasrv.v1.CloseSessionResponse
+	(*WatchNodesRequest)(nil),          // 36: metasrv.v1.WatchNodesRequest
+	(*WatchNodesResponse)(nil),         // 37: metasrv.v1.WatchNodesResponse
+	(*NodeEvent)(nil),                  // 38: metasrv.v1.NodeEvent
+	(*ClusterConfig)(nil),              // 39: metasrv.v1.ClusterConfig
+	(*MaintenanceMode)(nil),            // 40: metasrv.v1.MaintenanceMode
+	(*GetConfigRequest)(nil),           // 41: metasrv.v1.GetConfigRequest
+	(*GetConfigResponse)(nil),          // 42: metasrv.v1.GetConfigResponse
+	(*FailoverStatus)(nil),             // 43: metasrv.v1.FailoverStatus
+	(*ConfigureRequest)(nil),           // 44: metasrv.v1.ConfigureRequest
+	(*EndMaintenance)(nil),             // 45: metasrv.v1.EndMaintenance
+	(*ConfigureResponse)(nil),          // 46: metasrv.v1.ConfigureResponse
+	(*ListGroupsRequest)(nil),          // 47: metasrv.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),         // 48: metasrv.v1.ListGroupsResponse
+	(*GroupInfo)(nil),                  // 49: metasrv.v1.GroupInfo
+	(*ElectGroupWriterRequest)(nil),    // 50: metasrv.v1.ElectGroupWriterRequest
+	(*ElectGroupWriterResponse)(nil),   // 51: metasrv.v1.ElectGroupWriterResponse
+	(*GetLoadRequest)(nil),             // 52: metasrv.v1.GetLoadRequest
+	(*GetLoadResponse)(nil),            // 53: metasrv.v1.GetLoadResponse
+	(*LoadRate)(nil),                   // 54: metasrv.v1.LoadRate
+	(*LoadInterval)(nil),               // 55: metasrv.v1.LoadInterval
+	(*LoadForecast)(nil),               // 56: metasrv.v1.LoadForecast
+	(*ListLoadsRequest)(nil),           // 57: metasrv.v1.ListLoadsRequest
+	(*ListLoadsResponse)(nil),          // 58: metasrv.v1.ListLoadsResponse
+	(*RegionLoads)(nil),                // 59: metasrv.v1.RegionLoads
+	(*RequestHeader)(nil),              // 60: metasrv.v1.RequestHeader
+	(*ResponseHeader)(nil),             // 61: metasrv.v1.ResponseHeader
+	(*Member)(nil),                     // 62: metasrv.v1.Member
+	(*Peer)(nil),                       // 63: metasrv.v1.Peer
+	(*NodeInfo)(nil),                   // 64: metasrv.v1.NodeInfo
+	(*NodeStat)(nil),                   // 65: metasrv.v1.NodeStat
+	(*ReplicaStat)(nil),                // 66: metasrv.v1.ReplicaStat
+	(Ability)(0),                       // 67: metasrv.v1.Ability
+	(NodeRole)(0),                      // 68: metasrv.v1.NodeRole
+	(ReplicaRole)(0),                   // 69: metasrv.v1.ReplicaRole
+	(*RegionStat)(nil),                 // 70: metasrv.v1.RegionStat
+	(*TableName)(nil),                  // 71: metasrv.v1.TableName
+	(TableState)(0),                    // 72: metasrv.v1.TableState
+	(*Procedure)(nil),                  // 73: metasrv.v1.Procedure
+	(*GroupStatus)(nil),                // 74: metasrv.v1.GroupStatus
+	(*StartProcedureRequest)(nil),      // 75: metasrv.v1.StartProcedureRequest
+	(*TruncateTableRequest)(nil),       // 76: metasrv.v1.TruncateTableRequest
+	(*ConfirmTruncationRequest)(nil),   // 77: metasrv.v1.ConfirmTruncationRequest
+	(*ListEventsRequest)(nil),          // 78: metasrv.v1.ListEventsRequest
+	(*ListProceduresRequest)(nil),      // 79: metasrv.v1.ListProceduresRequest
+	(*GetProcedureRequest)(nil),        // 80: metasrv.v1.GetProcedureRequest
+	(*CancelProcedureRequest)(nil),     // 81: metasrv.v1.CancelProcedureRequest
+	(*RecoverRegionsRequest)(nil),      // 82: metasrv.v1.RecoverRegionsRequest
+	(*VerifyRegionsRequest)(nil),       // 83: metasrv.v1.VerifyRegionsRequest
+	(*CheckVerificationRequest)(nil),   // 84: metasrv.v1.CheckVerificationRequest
+	(*CheckStopRequest)(nil),           // 85: metasrv.v1.CheckStopRequest
+	(*ReserveStopRequest)(nil),         // 86: metasrv.v1.ReserveStopRequest
+	(*ReleaseStopRequest)(nil),         // 87: metasrv.v1.ReleaseStopRequest
+	(*UndrainNodeRequest)(nil),         // 88: metasrv.v1.UndrainNodeRequest
+	(*GetDataVersionsRequest)(nil),     // 89: metasrv.v1.GetDataVersionsRequest
+	(*HoldDataVersionRequest)(nil),     // 90: metasrv.v1.HoldDataVersionRequest
+	(*ReleaseDataVersionRequest)(nil),  // 91: metasrv.v1.ReleaseDataVersionRequest
+	(*GetTableStatsRequest)(nil),       // 92: metasrv.v1.GetTableStatsRequest
+	(*GetBackupStatusRequest)(nil),     // 93: metasrv.v1.GetBackupStatusRequest
+	(*GetTopLoadRequest)(nil),          // 94: metasrv.v1.GetTopLoadRequest
+	(*GetHeatMapRequest)(nil),          // 95: metasrv.v1.GetHeatMapRequest
+	(*StartProcedureResponse)(nil),     // 96: metasrv.v1.StartProcedureResponse
+	(*TruncateTableResponse)(nil),      // 97: metasrv.v1.TruncateTableResponse
+	(*ConfirmTruncationResponse)(nil),  // 98: metasrv.v1.ConfirmTruncationResponse
+	(*ListEventsResponse)(nil),         // 99: metasrv.v1.ListEventsResponse
+	(*ListProceduresResponse)(nil),     // 100: metasrv.v1.ListProceduresResponse
+	(*GetProcedureResponse)(nil),       // 101: metasrv.v1.GetProcedureResponse
+	(*CancelProcedureResponse)(nil),    // 102: metasrv.v1.CancelProcedureResponse
+	(*RecoverRegionsResponse)(nil),     // 103: metasrv.v1.RecoverRegionsResponse
+	(*VerifyRegionsResponse)(nil),      // 104: metasrv.v1.VerifyRegionsResponse
+	(*CheckVerificationResponse)(nil),  // 105: metasrv.v1.CheckVerificationResponse
+	(*CheckStopResponse)(nil),          // 106: metasrv.v1.CheckStopResponse
+	(*ReserveStopResponse)(nil),        // 107: metasrv.v1.ReserveStopResponse
+	(*ReleaseStopResponse)(nil),        // 108: metasrv.v1.ReleaseStopResponse
+	(*UndrainNodeResponse)(nil),        // 109: metasrv.v1.UndrainNodeResponse
+	(*GetDataVersionsResponse)(nil),    // 110: metasrv.v1.GetDataVersionsResponse
+	(*HoldDataVersionResponse)(nil),    // 111: metasrv.v1.HoldDataVersionResponse
+	(*ReleaseDataVersionResponse)(nil), // 112: metasrv.v1.ReleaseDataVersionResponse
+	(*GetTableStatsResponse)(nil),      // 113: metasrv.v1.GetTableStatsResponse
+	(*GetBackupStatusResponse)(nil),    // 114: metasrv.v1.GetBackupStatusResponse
+	(*GetTopLoadResponse)(nil),         // 115: metasrv.v1.GetTopLoadResponse
+	(*GetHeatMapResponse)(nil),         // 116: metasrv.v1.GetHeatMapResponse
 }
 var file_metasrv_v1_cluster_proto_depIdxs = []int32{
-	59,  // 0: metasrv.v1.StatusRequest.header:type_name -> metasrv.v1.RequestHeader
-	60,  // 1: metasrv.v1.StatusResponse.header:type_name -> metasrv.v1.ResponseHeader
-	61,  // 2: metasrv.v1.StatusResponse.member:type_name -> metasrv.v1.Member
-	61,  // 3: metasrv.v1.StatusResponse.leader:type_name -> metasrv.v1.Member
+	60,  // 0: metasrv.v1.StatusRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 1: metasrv.v1.StatusResponse.header:type_name -> metasrv.v1.ResponseHeader
+	62,  // 2: metasrv.v1.StatusResponse.member:type_name -> metasrv.v1.Member
+	62,  // 3: metasrv.v1.StatusResponse.leader:type_name -> metasrv.v1.Member
 	7,   // 4: metasrv.v1.StatusResponse.problems:type_name -> metasrv.v1.Problem
 	6,   // 5: metasrv.v1.StatusResponse.security:type_name -> metasrv.v1.SecuritySettings
 	7,   // 6: metasrv.v1.StatusResponse.details:type_name -> metasrv.v1.Problem
@@ -5593,177 +5745,178 @@ var file_metasrv_v1_cluster_proto_depIdxs = []int32{
 	0,   // 8: metasrv.v1.Problem.severity:type_name -> metasrv.v1.ProblemSeverity
 	8,   // 9: metasrv.v1.Problem.subjects:type_name -> metasrv.v1.ProblemSubject
 	9,   // 10: metasrv.v1.Problem.steps:type_name -> metasrv.v1.FixStep
-	59,  // 11: metasrv.v1.GetHealthRequest.header:type_name -> metasrv.v1.RequestHeader
-	60,  // 12: metasrv.v1.GetHealthResponse.header:type_name -> metasrv.v1.ResponseHeader
+	60,  // 11: metasrv.v1.GetHealthRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 12: metasrv.v1.GetHealthResponse.header:type_name -> metasrv.v1.ResponseHeader
 	27,  // 13: metasrv.v1.GetHealthResponse.stats:type_name -> metasrv.v1.StatsResponse
 	7,   // 14: metasrv.v1.GetHealthResponse.details:type_name -> metasrv.v1.Problem
 	7,   // 15: metasrv.v1.GetHealthResponse.causes:type_name -> metasrv.v1.Problem
-	59,  // 16: metasrv.v1.ListMembersRequest.header:type_name -> metasrv.v1.RequestHeader
-	60,  // 17: metasrv.v1.ListMembersResponse.header:type_name -> metasrv.v1.ResponseHeader
-	61,  // 18: metasrv.v1.ListMembersResponse.members:type_name -> metasrv.v1.Member
-	62,  // 19: metasrv.v1.Node.peer:type_name -> metasrv.v1.Peer
-	63,  // 20: metasrv.v1.Node.info:type_name -> metasrv.v1.NodeInfo
+	60,  // 16: metasrv.v1.ListMembersRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 17: metasrv.v1.ListMembersResponse.header:type_name -> metasrv.v1.ResponseHeader
+	62,  // 18: metasrv.v1.ListMembersResponse.members:type_name -> metasrv.v1.Member
+	63,  // 19: metasrv.v1.Node.peer:type_name -> metasrv.v1.Peer
+	64,  // 20: metasrv.v1.Node.info:type_name -> metasrv.v1.NodeInfo
 	1,   // 21: metasrv.v1.Node.state:type_name -> metasrv.v1.NodeState
-	64,  // 22: metasrv.v1.Node.stat:type_name -> metasrv.v1.NodeStat
+	65,  // 22: metasrv.v1.Node.stat:type_name -> metasrv.v1.NodeStat
 	2,   // 23: metasrv.v1.Node.drain:type_name -> metasrv.v1.NodeDrain
-	65,  // 24: metasrv.v1.Node.replica_stats:type_name -> metasrv.v1.ReplicaStat
-	66,  // 25: metasrv.v1.Node.missing_abilities:type_name -> metasrv.v1.Ability
-	59,  // 26: metasrv.v1.ListNodesRequest.header:type_name -> metasrv.v1.RequestHeader
-	67,  // 27: metasrv.v1.ListNodesRequest.role:type_name -> metasrv.v1.NodeRole
-	60,  // 28: metasrv.v1.ListNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
+	66,  // 24: metasrv.v1.Node.replica_stats:type_name -> metasrv.v1.ReplicaStat
+	67,  // 25: metasrv.v1.Node.missing_abilities:type_name -> metasrv.v1.Ability
+	60,  // 26: metasrv.v1.ListNodesRequest.header:type_name -> metasrv.v1.RequestHeader
+	68,  // 27: metasrv.v1.ListNodesRequest.role:type_name -> metasrv.v1.NodeRole
+	61,  // 28: metasrv.v1.ListNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
 	15,  // 29: metasrv.v1.ListNodesResponse.nodes:type_name -> metasrv.v1.Node
-	59,  // 30: metasrv.v1.GetNodeRequest.header:type_name -> metasrv.v1.RequestHeader
-	60,  // 31: metasrv.v1.GetNodeResponse.header:type_name -> metasrv.v1.ResponseHeader
+	60,  // 30: metasrv.v1.GetNodeRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 31: metasrv.v1.GetNodeResponse.header:type_name -> metasrv.v1.ResponseHeader
 	15,  // 32: metasrv.v1.GetNodeResponse.node:type_name -> metasrv.v1.Node
-	62,  // 33: metasrv.v1.Replica.peer:type_name -> metasrv.v1.Peer
-	68,  // 34: metasrv.v1.Replica.role:type_name -> metasrv.v1.ReplicaRole
-	69,  // 35: metasrv.v1.Replica.stat:type_name -> metasrv.v1.RegionStat
-	70,  // 36: metasrv.v1.RegionInfo.table_name:type_name -> metasrv.v1.TableName
-	71,  // 37: metasrv.v1.RegionInfo.table_state:type_name -> metasrv.v1.TableState
+	63,  // 33: metasrv.v1.Replica.peer:type_name -> metasrv.v1.Peer
+	69,  // 34: metasrv.v1.Replica.role:type_name -> metasrv.v1.ReplicaRole
+	70,  // 35: metasrv.v1.Replica.stat:type_name -> metasrv.v1.RegionStat
+	71,  // 36: metasrv.v1.RegionInfo.table_name:type_name -> metasrv.v1.TableName
+	72,  // 37: metasrv.v1.RegionInfo.table_state:type_name -> metasrv.v1.TableState
 	20,  // 38: metasrv.v1.RegionInfo.replicas:type_name -> metasrv.v1.Replica
-	59,  // 39: metasrv.v1.ListRegionsRequest.header:type_name -> metasrv.v1.RequestHeader
-	70,  // 40: metasrv.v1.ListRegionsRequest.table_name:type_name -> metasrv.v1.TableName
-	60,  // 41: metasrv.v1.ListRegionsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	60,  // 39: metasrv.v1.ListRegionsRequest.header:type_name -> metasrv.v1.RequestHeader
+	71,  // 40: metasrv.v1.ListRegionsRequest.table_name:type_name -> metasrv.v1.TableName
+	61,  // 41: metasrv.v1.ListRegionsResponse.header:type_name -> metasrv.v1.ResponseHeader
 	21,  // 42: metasrv.v1.ListRegionsResponse.regions:type_name -> metasrv.v1.RegionInfo
-	59,  // 43: metasrv.v1.GetRegionRequest.header:type_name -> metasrv.v1.RequestHeader
-	60,  // 44: metasrv.v1.GetRegionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	60,  // 43: metasrv.v1.GetRegionRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 44: metasrv.v1.GetRegionResponse.header:type_name -> metasrv.v1.ResponseHeader
 	21,  // 45: metasrv.v1.GetRegionResponse.region:type_name -> metasrv.v1.RegionInfo
-	72,  // 46: metasrv.v1.GetRegionResponse.procedure:type_name -> metasrv.v1.Procedure
-	59,  // 47: metasrv.v1.StatsRequest.header:type_name -> metasrv.v1.RequestHeader
-	60,  // 48: metasrv.v1.StatsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	29,  // 49: metasrv.v1.StatsResponse.lost_remedy:type_name -> metasrv.v1.RegionRemedy
-	29,  // 50: metasrv.v1.StatsResponse.unserved_remedy:type_name -> metasrv.v1.RegionRemedy
-	29,  // 51: metasrv.v1.StatsResponse.short_remedy:type_name -> metasrv.v1.RegionRemedy
-	29,  // 52: metasrv.v1.StatsResponse.read_only_remedy:type_name -> metasrv.v1.RegionRemedy
-	28,  // 53: metasrv.v1.StatsResponse.repair:type_name -> metasrv.v1.RepairProgress
+	73,  // 46: metasrv.v1.GetRegionResponse.procedure:type_name -> metasrv.v1.Procedure
+	60,  // 47: metasrv.v1.StatsRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 48: metasrv.v1.StatsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	30,  // 49: metasrv.v1.StatsResponse.lost_remedy:type_name -> metasrv.v1.RegionRemedy
+	30,  // 50: metasrv.v1.StatsResponse.unserved_remedy:type_name -> metasrv.v1.RegionRemedy
+	30,  // 51: metasrv.v1.StatsResponse.short_remedy:type_name -> metasrv.v1.RegionRemedy
+	30,  // 52: metasrv.v1.StatsResponse.read_only_remedy:type_name -> metasrv.v1.RegionRemedy
+	29,  // 53: metasrv.v1.StatsResponse.repair:type_name -> metasrv.v1.RepairProgress
 	7,   // 54: metasrv.v1.StatsResponse.causes:type_name -> metasrv.v1.Problem
-	3,   // 55: metasrv.v1.RegionRemedy.step:type_name -> metasrv.v1.RegionStep
-	30,  // 56: metasrv.v1.RegionRemedy.nodes:type_name -> metasrv.v1.NameSample
-	30,  // 57: metasrv.v1.RegionRemedy.tables:type_name -> metasrv.v1.NameSample
-	59,  // 58: metasrv.v1.OpenSessionRequest.header:type_name -> metasrv.v1.RequestHeader
-	60,  // 59: metasrv.v1.OpenSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	59,  // 60: metasrv.v1.CloseSessionRequest.header:type_name -> metasrv.v1.RequestHeader
-	60,  // 61: metasrv.v1.CloseSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	59,  // 62: metasrv.v1.WatchNodesRequest.header:type_name -> metasrv.v1.RequestHeader
-	67,  // 63: metasrv.v1.WatchNodesRequest.role:type_name -> metasrv.v1.NodeRole
-	60,  // 64: metasrv.v1.WatchNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
-	37,  // 65: metasrv.v1.WatchNodesResponse.events:type_name -> metasrv.v1.NodeEvent
-	15,  // 66: metasrv.v1.NodeEvent.registered:type_name -> metasrv.v1.Node
-	15,  // 67: metasrv.v1.NodeEvent.removed:type_name -> metasrv.v1.Node
-	39,  // 68: metasrv.v1.ClusterConfig.maintenance:type_name -> metasrv.v1.MaintenanceMode
-	59,  // 69: metasrv.v1.GetConfigRequest.header:type_name -> metasrv.v1.RequestHeader
-	60,  // 70: metasrv.v1.GetConfigResponse.header:type_name -> metasrv.v1.ResponseHeader
-	38,  // 71: metasrv.v1.GetConfigResponse.config:type_name -> metasrv.v1.ClusterConfig
-	42,  // 72: metasrv.v1.GetConfigResponse.failover:type_name -> metasrv.v1.FailoverStatus
-	59,  // 73: metasrv.v1.ConfigureRequest.header:type_name -> metasrv.v1.RequestHeader
-	39,  // 74: metasrv.v1.ConfigureRequest.begin_maintenance:type_name -> metasrv.v1.MaintenanceMode
-	44,  // 75: metasrv.v1.ConfigureRequest.end_maintenance:type_name -> metasrv.v1.EndMaintenance
-	60,  // 76: metasrv.v1.ConfigureResponse.header:type_name -> metasrv.v1.ResponseHeader
-	38,  // 77: metasrv.v1.ConfigureResponse.config:type_name -> metasrv.v1.ClusterConfig
-	59,  // 78: metasrv.v1.ListGroupsRequest.header:type_name -> metasrv.v1.RequestHeader
-	60,  // 79: metasrv.v1.ListGroupsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	48,  // 80: metasrv.v1.ListGroupsResponse.groups:type_name -> metasrv.v1.GroupInfo
-	73,  // 81: metasrv.v1.GroupInfo.status:type_name -> metasrv.v1.GroupStatus
-	62,  // 82: metasrv.v1.GroupInfo.successor:type_name -> metasrv.v1.Peer
-	59,  // 83: metasrv.v1.ElectGroupWriterRequest.header:type_name -> metasrv.v1.RequestHeader
-	60,  // 84: metasrv.v1.ElectGroupWriterResponse.header:type_name -> metasrv.v1.ResponseHeader
-	48,  // 85: metasrv.v1.ElectGroupWriterResponse.group:type_name -> metasrv.v1.GroupInfo
-	59,  // 86: metasrv.v1.GetLoadRequest.header:type_name -> metasrv.v1.RequestHeader
-	70,  // 87: metasrv.v1.GetLoadRequest.table_name:type_name -> metasrv.v1.TableName
-	60,  // 88: metasrv.v1.GetLoadResponse.header:type_name -> metasrv.v1.ResponseHeader
-	54,  // 89: metasrv.v1.GetLoadResponse.minutes:type_name -> metasrv.v1.LoadInterval
-	54,  // 90: metasrv.v1.GetLoadResponse.hours:type_name -> metasrv.v1.LoadInterval
-	54,  // 91: metasrv.v1.GetLoadResponse.samples:type_name -> metasrv.v1.LoadInterval
-	53,  // 92: metasrv.v1.GetLoadResponse.present:type_name -> metasrv.v1.LoadRate
-	55,  // 93: metasrv.v1.GetLoadResponse.forecasts:type_name -> metasrv.v1.LoadForecast
-	54,  // 94: metasrv.v1.GetLoadResponse.intervals:type_name -> metasrv.v1.LoadInterval
-	53,  // 95: metasrv.v1.LoadInterval.mean:type_name -> metasrv.v1.LoadRate
-	53,  // 96: metasrv.v1.LoadInterval.peak:type_name -> metasrv.v1.LoadRate
-	53,  // 97: metasrv.v1.LoadForecast.load:type_name -> metasrv.v1.LoadRate
-	59,  // 98: metasrv.v1.ListLoadsRequest.header:type_name -> metasrv.v1.RequestHeader
-	60,  // 99: metasrv.v1.ListLoadsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	58,  // 100: metasrv.v1.ListLoadsResponse.regions:type_name -> metasrv.v1.RegionLoads
-	4,   // 101: metasrv.v1.Cluster.Status:input_type -> metasrv.v1.StatusRequest
-	13,  // 102: metasrv.v1.Cluster.ListMembers:input_type -> metasrv.v1.ListMembersRequest
-	16,  // 103: metasrv.v1.Cluster.ListNodes:input_type -> metasrv.v1.ListNodesRequest
-	18,  // 104: metasrv.v1.Cluster.GetNode:input_type -> metasrv.v1.GetNodeRequest
-	22,  // 105: metasrv.v1.Cluster.ListRegions:input_type -> metasrv.v1.ListRegionsRequest
-	26,  // 106: metasrv.v1.Cluster.Stats:input_type -> metasrv.v1.StatsRequest
-	31,  // 107: metasrv.v1.Cluster.OpenSession:input_type -> metasrv.v1.OpenSessionRequest
-	33,  // 108: metasrv.v1.Cluster.CloseSession:input_type -> metasrv.v1.CloseSessionRequest
-	35,  // 109: metasrv.v1.Cluster.WatchNodes:input_type -> metasrv.v1.WatchNodesRequest
-	24,  // 110: metasrv.v1.Cluster.GetRegion:input_type -> metasrv.v1.GetRegionRequest
-	74,  // 111: metasrv.v1.Cluster.StartProcedure:input_type -> metasrv.v1.StartProcedureRequest
-	75,  // 112: metasrv.v1.Cluster.TruncateTable:input_type -> metasrv.v1.TruncateTableRequest
-	76,  // 113: metasrv.v1.Cluster.ConfirmTruncation:input_type -> metasrv.v1.ConfirmTruncationRequest
-	77,  // 114: metasrv.v1.Cluster.ListEvents:input_type -> metasrv.v1.ListEventsRequest
-	78,  // 115: metasrv.v1.Cluster.ListProcedures:input_type -> metasrv.v1.ListProceduresRequest
-	79,  // 116: metasrv.v1.Cluster.GetProcedure:input_type -> metasrv.v1.GetProcedureRequest
-	80,  // 117: metasrv.v1.Cluster.CancelProcedure:input_type -> metasrv.v1.CancelProcedureRequest
-	81,  // 118: metasrv.v1.Cluster.RecoverRegions:input_type -> metasrv.v1.RecoverRegionsRequest
-	82,  // 119: metasrv.v1.Cluster.VerifyRegions:input_type -> metasrv.v1.VerifyRegionsRequest
-	83,  // 120: metasrv.v1.Cluster.CheckVerification:input_type -> metasrv.v1.CheckVerificationRequest
-	84,  // 121: metasrv.v1.Cluster.CheckStop:input_type -> metasrv.v1.CheckStopRequest
-	85,  // 122: metasrv.v1.Cluster.ReserveStop:input_type -> metasrv.v1.ReserveStopRequest
-	86,  // 123: metasrv.v1.Cluster.ReleaseStop:input_type -> metasrv.v1.ReleaseStopRequest
-	87,  // 124: metasrv.v1.Cluster.UndrainNode:input_type -> metasrv.v1.UndrainNodeRequest
-	88,  // 125: metasrv.v1.Cluster.GetDataVersions:input_type -> metasrv.v1.GetDataVersionsRequest
-	89,  // 126: metasrv.v1.Cluster.HoldDataVersion:input_type -> metasrv.v1.HoldDataVersionRequest
-	90,  // 127: metasrv.v1.Cluster.ReleaseDataVersion:input_type -> metasrv.v1.ReleaseDataVersionRequest
-	40,  // 128: metasrv.v1.Cluster.GetConfig:input_type -> metasrv.v1.GetConfigRequest
-	43,  // 129: metasrv.v1.Cluster.Configure:input_type -> metasrv.v1.ConfigureRequest
-	46,  // 130: metasrv.v1.Cluster.ListGroups:input_type -> metasrv.v1.ListGroupsRequest
-	49,  // 131: metasrv.v1.Cluster.ElectGroupWriter:input_type -> metasrv.v1.ElectGroupWriterRequest
-	51,  // 132: metasrv.v1.Cluster.GetLoad:input_type -> metasrv.v1.GetLoadRequest
-	56,  // 133: metasrv.v1.Cluster.ListLoads:input_type -> metasrv.v1.ListLoadsRequest
-	11,  // 134: metasrv.v1.Cluster.GetHealth:input_type -> metasrv.v1.GetHealthRequest
-	91,  // 135: metasrv.v1.Cluster.GetTableStats:input_type -> metasrv.v1.GetTableStatsRequest
-	92,  // 136: metasrv.v1.Cluster.GetBackupStatus:input_type -> metasrv.v1.GetBackupStatusRequest
-	93,  // 137: metasrv.v1.Cluster.GetTopLoad:input_type -> metasrv.v1.GetTopLoadRequest
-	94,  // 138: metasrv.v1.Cluster.GetHeatMap:input_type -> metasrv.v1.GetHeatMapRequest
-	5,   // 139: metasrv.v1.Cluster.Status:output_type -> metasrv.v1.StatusResponse
-	14,  // 140: metasrv.v1.Cluster.ListMembers:output_type -> metasrv.v1.ListMembersResponse
-	17,  // 141: metasrv.v1.Cluster.ListNodes:output_type -> metasrv.v1.ListNodesResponse
-	19,  // 142: metasrv.v1.Cluster.GetNode:output_type -> metasrv.v1.GetNodeResponse
-	23,  // 143: metasrv.v1.Cluster.ListRegions:output_type -> metasrv.v1.ListRegionsResponse
-	27,  // 144: metasrv.v1.Cluster.Stats:output_type -> metasrv.v1.StatsResponse
-	32,  // 145: metasrv.v1.Cluster.OpenSession:output_type -> metasrv.v1.OpenSessionResponse
-	34,  // 146: metasrv.v1.Cluster.CloseSession:output_type -> metasrv.v1.CloseSessionResponse
-	36,  // 147: metasrv.v1.Cluster.WatchNodes:output_type -> metasrv.v1.WatchNodesResponse
-	25,  // 148: metasrv.v1.Cluster.GetRegion:output_type -> metasrv.v1.GetRegionResponse
-	95,  // 149: metasrv.v1.Cluster.StartProcedure:output_type -> metasrv.v1.StartProcedureResponse
-	96,  // 150: metasrv.v1.Cluster.TruncateTable:output_type -> metasrv.v1.TruncateTableResponse
-	97,  // 151: metasrv.v1.Cluster.ConfirmTruncation:output_type -> metasrv.v1.ConfirmTruncationResponse
-	98,  // 152: metasrv.v1.Cluster.ListEvents:output_type -> metasrv.v1.ListEventsResponse
-	99,  // 153: metasrv.v1.Cluster.ListProcedures:output_type -> metasrv.v1.ListProceduresResponse
-	100, // 154: metasrv.v1.Cluster.GetProcedure:output_type -> metasrv.v1.GetProcedureResponse
-	101, // 155: metasrv.v1.Cluster.CancelProcedure:output_type -> metasrv.v1.CancelProcedureResponse
-	102, // 156: metasrv.v1.Cluster.RecoverRegions:output_type -> metasrv.v1.RecoverRegionsResponse
-	103, // 157: metasrv.v1.Cluster.VerifyRegions:output_type -> metasrv.v1.VerifyRegionsResponse
-	104, // 158: metasrv.v1.Cluster.CheckVerification:output_type -> metasrv.v1.CheckVerificationResponse
-	105, // 159: metasrv.v1.Cluster.CheckStop:output_type -> metasrv.v1.CheckStopResponse
-	106, // 160: metasrv.v1.Cluster.ReserveStop:output_type -> metasrv.v1.ReserveStopResponse
-	107, // 161: metasrv.v1.Cluster.ReleaseStop:output_type -> metasrv.v1.ReleaseStopResponse
-	108, // 162: metasrv.v1.Cluster.UndrainNode:output_type -> metasrv.v1.UndrainNodeResponse
-	109, // 163: metasrv.v1.Cluster.GetDataVersions:output_type -> metasrv.v1.GetDataVersionsResponse
-	110, // 164: metasrv.v1.Cluster.HoldDataVersion:output_type -> metasrv.v1.HoldDataVersionResponse
-	111, // 165: metasrv.v1.Cluster.ReleaseDataVersion:output_type -> metasrv.v1.ReleaseDataVersionResponse
-	41,  // 166: metasrv.v1.Cluster.GetConfig:output_type -> metasrv.v1.GetConfigResponse
-	45,  // 167: metasrv.v1.Cluster.Configure:output_type -> metasrv.v1.ConfigureResponse
-	47,  // 168: metasrv.v1.Cluster.ListGroups:output_type -> metasrv.v1.ListGroupsResponse
-	50,  // 169: metasrv.v1.Cluster.ElectGroupWriter:output_type -> metasrv.v1.ElectGroupWriterResponse
-	52,  // 170: metasrv.v1.Cluster.GetLoad:output_type -> metasrv.v1.GetLoadResponse
-	57,  // 171: metasrv.v1.Cluster.ListLoads:output_type -> metasrv.v1.ListLoadsResponse
-	12,  // 172: metasrv.v1.Cluster.GetHealth:output_type -> metasrv.v1.GetHealthResponse
-	112, // 173: metasrv.v1.Cluster.GetTableStats:output_type -> metasrv.v1.GetTableStatsResponse
-	113, // 174: metasrv.v1.Cluster.GetBackupStatus:output_type -> metasrv.v1.GetBackupStatusResponse
-	114, // 175: metasrv.v1.Cluster.GetTopLoad:output_type -> metasrv.v1.GetTopLoadResponse
-	115, // 176: metasrv.v1.Cluster.GetHeatMap:output_type -> metasrv.v1.GetHeatMapResponse
-	139, // [139:177] is the sub-list for method output_type
-	101, // [101:139] is the sub-list for method input_type
-	101, // [101:101] is the sub-list for extension type_name
-	101, // [101:101] is the sub-list for extension extendee
-	0,   // [0:101] is the sub-list for field type_name
+	28,  // 55: metasrv.v1.StatsResponse.silent_zones:type_name -> metasrv.v1.SilentZone
+	3,   // 56: metasrv.v1.RegionRemedy.step:type_name -> metasrv.v1.RegionStep
+	31,  // 57: metasrv.v1.RegionRemedy.nodes:type_name -> metasrv.v1.NameSample
+	31,  // 58: metasrv.v1.RegionRemedy.tables:type_name -> metasrv.v1.NameSample
+	60,  // 59: metasrv.v1.OpenSessionRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 60: metasrv.v1.OpenSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	60,  // 61: metasrv.v1.CloseSessionRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 62: metasrv.v1.CloseSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	60,  // 63: metasrv.v1.WatchNodesRequest.header:type_name -> metasrv.v1.RequestHeader
+	68,  // 64: metasrv.v1.WatchNodesRequest.role:type_name -> metasrv.v1.NodeRole
+	61,  // 65: metasrv.v1.WatchNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
+	38,  // 66: metasrv.v1.WatchNodesResponse.events:type_name -> metasrv.v1.NodeEvent
+	15,  // 67: metasrv.v1.NodeEvent.registered:type_name -> metasrv.v1.Node
+	15,  // 68: metasrv.v1.NodeEvent.removed:type_name -> metasrv.v1.Node
+	40,  // 69: metasrv.v1.ClusterConfig.maintenance:type_name -> metasrv.v1.MaintenanceMode
+	60,  // 70: metasrv.v1.GetConfigRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 71: metasrv.v1.GetConfigResponse.header:type_name -> metasrv.v1.ResponseHeader
+	39,  // 72: metasrv.v1.GetConfigResponse.config:type_name -> metasrv.v1.ClusterConfig
+	43,  // 73: metasrv.v1.GetConfigResponse.failover:type_name -> metasrv.v1.FailoverStatus
+	60,  // 74: metasrv.v1.ConfigureRequest.header:type_name -> metasrv.v1.RequestHeader
+	40,  // 75: metasrv.v1.ConfigureRequest.begin_maintenance:type_name -> metasrv.v1.MaintenanceMode
+	45,  // 76: metasrv.v1.ConfigureRequest.end_maintenance:type_name -> metasrv.v1.EndMaintenance
+	61,  // 77: metasrv.v1.ConfigureResponse.header:type_name -> metasrv.v1.ResponseHeader
+	39,  // 78: metasrv.v1.ConfigureResponse.config:type_name -> metasrv.v1.ClusterConfig
+	60,  // 79: metasrv.v1.ListGroupsRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 80: metasrv.v1.ListGroupsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	49,  // 81: metasrv.v1.ListGroupsResponse.groups:type_name -> metasrv.v1.GroupInfo
+	74,  // 82: metasrv.v1.GroupInfo.status:type_name -> metasrv.v1.GroupStatus
+	63,  // 83: metasrv.v1.GroupInfo.successor:type_name -> metasrv.v1.Peer
+	60,  // 84: metasrv.v1.ElectGroupWriterRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 85: metasrv.v1.ElectGroupWriterResponse.header:type_name -> metasrv.v1.ResponseHeader
+	49,  // 86: metasrv.v1.ElectGroupWriterResponse.group:type_name -> metasrv.v1.GroupInfo
+	60,  // 87: metasrv.v1.GetLoadRequest.header:type_name -> metasrv.v1.RequestHeader
+	71,  // 88: metasrv.v1.GetLoadRequest.table_name:type_name -> metasrv.v1.TableName
+	61,  // 89: metasrv.v1.GetLoadResponse.header:type_name -> metasrv.v1.ResponseHeader
+	55,  // 90: metasrv.v1.GetLoadResponse.minutes:type_name -> metasrv.v1.LoadInterval
+	55,  // 91: metasrv.v1.GetLoadResponse.hours:type_name -> metasrv.v1.LoadInterval
+	55,  // 92: metasrv.v1.GetLoadResponse.samples:type_name -> metasrv.v1.LoadInterval
+	54,  // 93: metasrv.v1.GetLoadResponse.present:type_name -> metasrv.v1.LoadRate
+	56,  // 94: metasrv.v1.GetLoadResponse.forecasts:type_name -> metasrv.v1.LoadForecast
+	55,  // 95: metasrv.v1.GetLoadResponse.intervals:type_name -> metasrv.v1.LoadInterval
+	54,  // 96: metasrv.v1.LoadInterval.mean:type_name -> metasrv.v1.LoadRate
+	54,  // 97: metasrv.v1.LoadInterval.peak:type_name -> metasrv.v1.LoadRate
+	54,  // 98: metasrv.v1.LoadForecast.load:type_name -> metasrv.v1.LoadRate
+	60,  // 99: metasrv.v1.ListLoadsRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 100: metasrv.v1.ListLoadsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	59,  // 101: metasrv.v1.ListLoadsResponse.regions:type_name -> metasrv.v1.RegionLoads
+	4,   // 102: metasrv.v1.Cluster.Status:input_type -> metasrv.v1.StatusRequest
+	13,  // 103: metasrv.v1.Cluster.ListMembers:input_type -> metasrv.v1.ListMembersRequest
+	16,  // 104: metasrv.v1.Cluster.ListNodes:input_type -> metasrv.v1.ListNodesRequest
+	18,  // 105: metasrv.v1.Cluster.GetNode:input_type -> metasrv.v1.GetNodeRequest
+	22,  // 106: metasrv.v1.Cluster.ListRegions:input_type -> metasrv.v1.ListRegionsRequest
+	26,  // 107: metasrv.v1.Cluster.Stats:input_type -> metasrv.v1.StatsRequest
+	32,  // 108: metasrv.v1.Cluster.OpenSession:input_type -> metasrv.v1.OpenSessionRequest
+	34,  // 109: metasrv.v1.Cluster.CloseSession:input_type -> metasrv.v1.CloseSessionRequest
+	36,  // 110: metasrv.v1.Cluster.WatchNodes:input_type -> metasrv.v1.WatchNodesRequest
+	24,  // 111: metasrv.v1.Cluster.GetRegion:input_type -> metasrv.v1.GetRegionRequest
+	75,  // 112: metasrv.v1.Cluster.StartProcedure:input_type -> metasrv.v1.StartProcedureRequest
+	76,  // 113: metasrv.v1.Cluster.TruncateTable:input_type -> metasrv.v1.TruncateTableRequest
+	77,  // 114: metasrv.v1.Cluster.ConfirmTruncation:input_type -> metasrv.v1.ConfirmTruncationRequest
+	78,  // 115: metasrv.v1.Cluster.ListEvents:input_type -> metasrv.v1.ListEventsRequest
+	79,  // 116: metasrv.v1.Cluster.ListProcedures:input_type -> metasrv.v1.ListProceduresRequest
+	80,  // 117: metasrv.v1.Cluster.GetProcedure:input_type -> metasrv.v1.GetProcedureRequest
+	81,  // 118: metasrv.v1.Cluster.CancelProcedure:input_type -> metasrv.v1.CancelProcedureRequest
+	82,  // 119: metasrv.v1.Cluster.RecoverRegions:input_type -> metasrv.v1.RecoverRegionsRequest
+	83,  // 120: metasrv.v1.Cluster.VerifyRegions:input_type -> metasrv.v1.VerifyRegionsRequest
+	84,  // 121: metasrv.v1.Cluster.CheckVerification:input_type -> metasrv.v1.CheckVerificationRequest
+	85,  // 122: metasrv.v1.Cluster.CheckStop:input_type -> metasrv.v1.CheckStopRequest
+	86,  // 123: metasrv.v1.Cluster.ReserveStop:input_type -> metasrv.v1.ReserveStopRequest
+	87,  // 124: metasrv.v1.Cluster.ReleaseStop:input_type -> metasrv.v1.ReleaseStopRequest
+	88,  // 125: metasrv.v1.Cluster.UndrainNode:input_type -> metasrv.v1.UndrainNodeRequest
+	89,  // 126: metasrv.v1.Cluster.GetDataVersions:input_type -> metasrv.v1.GetDataVersionsRequest
+	90,  // 127: metasrv.v1.Cluster.HoldDataVersion:input_type -> metasrv.v1.HoldDataVersionRequest
+	91,  // 128: metasrv.v1.Cluster.ReleaseDataVersion:input_type -> metasrv.v1.ReleaseDataVersionRequest
+	41,  // 129: metasrv.v1.Cluster.GetConfig:input_type -> metasrv.v1.GetConfigRequest
+	44,  // 130: metasrv.v1.Cluster.Configure:input_type -> metasrv.v1.ConfigureRequest
+	47,  // 131: metasrv.v1.Cluster.ListGroups:input_type -> metasrv.v1.ListGroupsRequest
+	50,  // 132: metasrv.v1.Cluster.ElectGroupWriter:input_type -> metasrv.v1.ElectGroupWriterRequest
+	52,  // 133: metasrv.v1.Cluster.GetLoad:input_type -> metasrv.v1.GetLoadRequest
+	57,  // 134: metasrv.v1.Cluster.ListLoads:input_type -> metasrv.v1.ListLoadsRequest
+	11,  // 135: metasrv.v1.Cluster.GetHealth:input_type -> metasrv.v1.GetHealthRequest
+	92,  // 136: metasrv.v1.Cluster.GetTableStats:input_type -> metasrv.v1.GetTableStatsRequest
+	93,  // 137: metasrv.v1.Cluster.GetBackupStatus:input_type -> metasrv.v1.GetBackupStatusRequest
+	94,  // 138: metasrv.v1.Cluster.GetTopLoad:input_type -> metasrv.v1.GetTopLoadRequest
+	95,  // 139: metasrv.v1.Cluster.GetHeatMap:input_type -> metasrv.v1.GetHeatMapRequest
+	5,   // 140: metasrv.v1.Cluster.Status:output_type -> metasrv.v1.StatusResponse
+	14,  // 141: metasrv.v1.Cluster.ListMembers:output_type -> metasrv.v1.ListMembersResponse
+	17,  // 142: metasrv.v1.Cluster.ListNodes:output_type -> metasrv.v1.ListNodesResponse
+	19,  // 143: metasrv.v1.Cluster.GetNode:output_type -> metasrv.v1.GetNodeResponse
+	23,  // 144: metasrv.v1.Cluster.ListRegions:output_type -> metasrv.v1.ListRegionsResponse
+	27,  // 145: metasrv.v1.Cluster.Stats:output_type -> metasrv.v1.StatsResponse
+	33,  // 146: metasrv.v1.Cluster.OpenSession:output_type -> metasrv.v1.OpenSessionResponse
+	35,  // 147: metasrv.v1.Cluster.CloseSession:output_type -> metasrv.v1.CloseSessionResponse
+	37,  // 148: metasrv.v1.Cluster.WatchNodes:output_type -> metasrv.v1.WatchNodesResponse
+	25,  // 149: metasrv.v1.Cluster.GetRegion:output_type -> metasrv.v1.GetRegionResponse
+	96,  // 150: metasrv.v1.Cluster.StartProcedure:output_type -> metasrv.v1.StartProcedureResponse
+	97,  // 151: metasrv.v1.Cluster.TruncateTable:output_type -> metasrv.v1.TruncateTableResponse
+	98,  // 152: metasrv.v1.Cluster.ConfirmTruncation:output_type -> metasrv.v1.ConfirmTruncationResponse
+	99,  // 153: metasrv.v1.Cluster.ListEvents:output_type -> metasrv.v1.ListEventsResponse
+	100, // 154: metasrv.v1.Cluster.ListProcedures:output_type -> metasrv.v1.ListProceduresResponse
+	101, // 155: metasrv.v1.Cluster.GetProcedure:output_type -> metasrv.v1.GetProcedureResponse
+	102, // 156: metasrv.v1.Cluster.CancelProcedure:output_type -> metasrv.v1.CancelProcedureResponse
+	103, // 157: metasrv.v1.Cluster.RecoverRegions:output_type -> metasrv.v1.RecoverRegionsResponse
+	104, // 158: metasrv.v1.Cluster.VerifyRegions:output_type -> metasrv.v1.VerifyRegionsResponse
+	105, // 159: metasrv.v1.Cluster.CheckVerification:output_type -> metasrv.v1.CheckVerificationResponse
+	106, // 160: metasrv.v1.Cluster.CheckStop:output_type -> metasrv.v1.CheckStopResponse
+	107, // 161: metasrv.v1.Cluster.ReserveStop:output_type -> metasrv.v1.ReserveStopResponse
+	108, // 162: metasrv.v1.Cluster.ReleaseStop:output_type -> metasrv.v1.ReleaseStopResponse
+	109, // 163: metasrv.v1.Cluster.UndrainNode:output_type -> metasrv.v1.UndrainNodeResponse
+	110, // 164: metasrv.v1.Cluster.GetDataVersions:output_type -> metasrv.v1.GetDataVersionsResponse
+	111, // 165: metasrv.v1.Cluster.HoldDataVersion:output_type -> metasrv.v1.HoldDataVersionResponse
+	112, // 166: metasrv.v1.Cluster.ReleaseDataVersion:output_type -> metasrv.v1.ReleaseDataVersionResponse
+	42,  // 167: metasrv.v1.Cluster.GetConfig:output_type -> metasrv.v1.GetConfigResponse
+	46,  // 168: metasrv.v1.Cluster.Configure:output_type -> metasrv.v1.ConfigureResponse
+	48,  // 169: metasrv.v1.Cluster.ListGroups:output_type -> metasrv.v1.ListGroupsResponse
+	51,  // 170: metasrv.v1.Cluster.ElectGroupWriter:output_type -> metasrv.v1.ElectGroupWriterResponse
+	53,  // 171: metasrv.v1.Cluster.GetLoad:output_type -> metasrv.v1.GetLoadResponse
+	58,  // 172: metasrv.v1.Cluster.ListLoads:output_type -> metasrv.v1.ListLoadsResponse
+	12,  // 173: metasrv.v1.Cluster.GetHealth:output_type -> metasrv.v1.GetHealthResponse
+	113, // 174: metasrv.v1.Cluster.GetTableStats:output_type -> metasrv.v1.GetTableStatsResponse
+	114, // 175: metasrv.v1.Cluster.GetBackupStatus:output_type -> metasrv.v1.GetBackupStatusResponse
+	115, // 176: metasrv.v1.Cluster.GetTopLoad:output_type -> metasrv.v1.GetTopLoadResponse
+	116, // 177: metasrv.v1.Cluster.GetHeatMap:output_type -> metasrv.v1.GetHeatMapResponse
+	140, // [140:178] is the sub-list for method output_type
+	102, // [102:140] is the sub-list for method input_type
+	102, // [102:102] is the sub-list for extension type_name
+	102, // [102:102] is the sub-list for extension extendee
+	0,   // [0:102] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_cluster_proto_init() }
@@ -5789,14 +5942,14 @@ func file_metasrv_v1_cluster_proto_init() {
 	file_metasrv_v1_cluster_proto_msgTypes[3].OneofWrappers = []any{}
 	file_metasrv_v1_cluster_proto_msgTypes[8].OneofWrappers = []any{}
 	file_metasrv_v1_cluster_proto_msgTypes[23].OneofWrappers = []any{}
-	file_metasrv_v1_cluster_proto_msgTypes[25].OneofWrappers = []any{}
-	file_metasrv_v1_cluster_proto_msgTypes[33].OneofWrappers = []any{
+	file_metasrv_v1_cluster_proto_msgTypes[26].OneofWrappers = []any{}
+	file_metasrv_v1_cluster_proto_msgTypes[34].OneofWrappers = []any{
 		(*NodeEvent_Registered)(nil),
 		(*NodeEvent_Removed)(nil),
 	}
-	file_metasrv_v1_cluster_proto_msgTypes[34].OneofWrappers = []any{}
-	file_metasrv_v1_cluster_proto_msgTypes[37].OneofWrappers = []any{}
-	file_metasrv_v1_cluster_proto_msgTypes[39].OneofWrappers = []any{
+	file_metasrv_v1_cluster_proto_msgTypes[35].OneofWrappers = []any{}
+	file_metasrv_v1_cluster_proto_msgTypes[38].OneofWrappers = []any{}
+	file_metasrv_v1_cluster_proto_msgTypes[40].OneofWrappers = []any{
 		(*ConfigureRequest_BeginMaintenance)(nil),
 		(*ConfigureRequest_EndMaintenance)(nil),
 		(*ConfigureRequest_MaxFailedPercent)(nil),
@@ -5807,19 +5960,19 @@ func file_metasrv_v1_cluster_proto_init() {
 		(*ConfigureRequest_ZoneFailover)(nil),
 		(*ConfigureRequest_StateQuotaBytes)(nil),
 	}
-	file_metasrv_v1_cluster_proto_msgTypes[47].OneofWrappers = []any{
+	file_metasrv_v1_cluster_proto_msgTypes[48].OneofWrappers = []any{
 		(*GetLoadRequest_NodeId)(nil),
 		(*GetLoadRequest_RegionId)(nil),
 		(*GetLoadRequest_TableName)(nil),
 	}
-	file_metasrv_v1_cluster_proto_msgTypes[51].OneofWrappers = []any{}
+	file_metasrv_v1_cluster_proto_msgTypes[52].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_cluster_proto_rawDesc), len(file_metasrv_v1_cluster_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   55,
+			NumMessages:   56,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

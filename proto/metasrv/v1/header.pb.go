@@ -795,7 +795,9 @@ type Member struct {
 	Version string `protobuf:"bytes,7,opt,name=version,proto3" json:"version,omitempty"`
 	// Time for which the member has not responded to the metasrv leader, 0 if it responds. Only the
 	// metasrv leader tells it.
-	SilentMs      uint64 `protobuf:"varint,8,opt,name=silent_ms,json=silentMs,proto3" json:"silent_ms,omitempty"`
+	SilentMs uint64 `protobuf:"varint,8,opt,name=silent_ms,json=silentMs,proto3" json:"silent_ms,omitempty"`
+	// The member's --zone. Absent if it has none, and below cluster version 6.
+	Zone          *string `protobuf:"bytes,20,opt,name=zone,proto3,oneof" json:"zone,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -886,6 +888,13 @@ func (x *Member) GetSilentMs() uint64 {
 	return 0
 }
 
+func (x *Member) GetZone() string {
+	if x != nil && x.Zone != nil {
+		return *x.Zone
+	}
+	return ""
+}
+
 var File_metasrv_v1_header_proto protoreflect.FileDescriptor
 
 const file_metasrv_v1_header_proto_rawDesc = "" +
@@ -948,7 +957,7 @@ const file_metasrv_v1_header_proto_rawDesc = "" +
 	"\fRevisionInfo\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\"7\n" +
 	"\tNotLeader\x12*\n" +
-	"\x06leader\x18\x01 \x01(\v2\x12.metasrv.v1.MemberR\x06leader\"\xd4\x01\n" +
+	"\x06leader\x18\x01 \x01(\v2\x12.metasrv.v1.MemberR\x06leader\"\xf6\x01\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1b\n" +
 	"\traft_addr\x18\x02 \x01(\tR\braftAddr\x12\x1b\n" +
@@ -957,7 +966,9 @@ const file_metasrv_v1_header_proto_rawDesc = "" +
 	"\x05voter\x18\x05 \x01(\bR\x05voter\x12\x16\n" +
 	"\x06leader\x18\x06 \x01(\bR\x06leader\x12\x18\n" +
 	"\aversion\x18\a \x01(\tR\aversion\x12\x1b\n" +
-	"\tsilent_ms\x18\b \x01(\x04R\bsilentMs*Z\n" +
+	"\tsilent_ms\x18\b \x01(\x04R\bsilentMs\x12\x17\n" +
+	"\x04zone\x18\x14 \x01(\tH\x00R\x04zone\x88\x01\x01B\a\n" +
+	"\x05_zone*Z\n" +
 	"\tReadLevel\x12\x1a\n" +
 	"\x16READ_LEVEL_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17READ_LEVEL_LINEARIZABLE\x10\x01\x12\x14\n" +
@@ -1009,6 +1020,7 @@ func file_metasrv_v1_header_proto_init() {
 	}
 	file_metasrv_v1_header_proto_msgTypes[2].OneofWrappers = []any{}
 	file_metasrv_v1_header_proto_msgTypes[6].OneofWrappers = []any{}
+	file_metasrv_v1_header_proto_msgTypes[9].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

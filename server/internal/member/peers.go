@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/internal/memberid"
@@ -27,6 +28,30 @@ func (m *Member) MemberInfos() []*metasrvpb.Member {
 	return members
 }
 
+// ProbedMemberInfos is like MemberInfos. The metasrv leader first probes the members ids, and marks
+// those as silent that don't respond.
+func (m *Member) ProbedMemberInfos(ctx context.Context, ids []string) []*metasrvpb.Member {
+	members := m.MemberInfos()
+	if len(ids) == 0 || m.Term() == nil {
+		return members
+	}
+	var asked []string
+	for _, other := range members {
+		if other.Id != m.ID() && other.SilentMs == 0 && slices.Contains(ids, other.Id) {
+			asked = append(asked, other.Id)
+		}
+	}
+	began := time.Now()
+	responding := m.ProbeMembers(ctx, asked)
+	for _, other := range members {
+		responds := slices.ContainsFunc(responding, func(r raftfsm.Member) bool { return r.Record.GetId() == other.Id })
+		if slices.Contains(asked, other.Id) && !responds {
+			other.SilentMs = max(1, uint64(time.Since(began).Milliseconds()))
+		}
+	}
+	return members
+}
+
 // ResolveID returns the id of the only member with the name s, or else s.
 func (m *Member) ResolveID(s string) string { return memberid.Resolve(m.MemberInfos(), s) }
 
@@ -40,9 +65,13 @@ func (m *Member) ResolveIDs(list []string) (ids []string) {
 }
 
 func memberInfo(r *storagepb.MemberRecord) *metasrvpb.Member {
-	return &metasrvpb.Member{
+	info := &metasrvpb.Member{
 		Id: r.GetId(), RaftAddr: r.GetRaftAddr(), GrpcAddr: r.GetGrpcAddr(), HttpAddr: r.GetHttpAddr(), Version: r.GetVersion(),
 	}
+	if r.GetZone() != "" {
+		info.Zone = new(r.GetZone())
+	}
+	return info
 }
 
 // peerRequester is implemented by nodes that can send requests to peers. Simulated nodes may not
@@ -76,6 +105,34 @@ func ValidateID(id string) error {
 		return metasrv.InvalidArgument("", "%q can't be the name of a member: use letters, digits and '-', for example m1", id)
 	}
 	return nil
+}
+
+// memberProber is the part of raftfsm.Node that simulated nodes lack.
+type memberProber interface {
+	ProbeMembers(ctx context.Context, ids []string) []raftfsm.Member
+	UnansweredFor(id string) time.Duration
+}
+
+// UnansweredFor is raftfsm.Node.UnansweredFor. It returns 0 for a simulated node.
+func (m *Member) UnansweredFor(id string) time.Duration {
+	if node, ok := m.Node.(memberProber); ok {
+		return node.UnansweredFor(id)
+	}
+	return 0
+}
+
+// ProbeMembers asks the other members ids for their status, and returns those that respond. A
+// simulated node returns the last known status.
+func (m *Member) ProbeMembers(ctx context.Context, ids []string) []raftfsm.Member {
+	if node, ok := m.Node.(memberProber); ok {
+		if deadline, ok := ctx.Deadline(); ok { // leave time to respond before the caller's deadline
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)*3/4)
+			defer cancel()
+		}
+		return node.ProbeMembers(ctx, ids)
+	}
+	return slices.DeleteFunc(m.Members(), func(other raftfsm.Member) bool { return !slices.Contains(ids, other.Record.GetId()) })
 }
 
 // PeerStatus returns the status of the raft connections. It is empty for a simulated node.

@@ -65,6 +65,7 @@ env:
   - {name: METASRV_MEMBER_ID, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
   - {name: METASRV_ADVERTISE_RAFT_ADDR, value: "$(METASRV_MEMBER_ID).{{ include "metasrv.memberDomain" . }}:3003"}
   - {name: METASRV_ADVERTISE_GRPC_ADDR, value: "$(METASRV_MEMBER_ID).{{ include "metasrv.memberDomain" . }}:3002"}
+  - {name: METASRV_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
   # Once the controller has written these keys, they win over the settings.
   - name: METASRV_EXPECT_CLUSTER_ID
     valueFrom: {configMapKeyRef: {name: {{ $name }}-status, key: cluster-id, optional: true}}

@@ -408,8 +408,10 @@ type MemberRecord struct {
 	Version  string                 `protobuf:"bytes,5,opt,name=version,proto3" json:"version,omitempty"`
 	// Highest command version that the member knows. 0 means 1.
 	CommandVersion uint32 `protobuf:"varint,10,opt,name=command_version,json=commandVersion,proto3" json:"command_version,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The zone in which the member runs, or "". From command version 6.
+	Zone          string `protobuf:"bytes,11,opt,name=zone,proto3" json:"zone,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MemberRecord) Reset() {
@@ -482,6 +484,13 @@ func (x *MemberRecord) GetCommandVersion() uint32 {
 		return x.CommandVersion
 	}
 	return 0
+}
+
+func (x *MemberRecord) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
 }
 
 // SessionRecord is an open session.
@@ -1270,7 +1279,7 @@ const file_metasrv_storage_v1_system_proto_rawDesc = "" +
 	"\fLeaderRecord\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x1b\n" +
 	"\tmember_id\x18\x02 \x01(\tR\bmemberId\x12*\n" +
-	"\x11established_at_ms\x18\x03 \x01(\x04R\x0festablishedAtMs\"\xb8\x01\n" +
+	"\x11established_at_ms\x18\x03 \x01(\x04R\x0festablishedAtMs\"\xcc\x01\n" +
 	"\fMemberRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1b\n" +
 	"\traft_addr\x18\x02 \x01(\tR\braftAddr\x12\x1b\n" +
@@ -1278,7 +1287,8 @@ const file_metasrv_storage_v1_system_proto_rawDesc = "" +
 	"\thttp_addr\x18\x04 \x01(\tR\bhttpAddr\x12\x18\n" +
 	"\aversion\x18\x05 \x01(\tR\aversion\x12'\n" +
 	"\x0fcommand_version\x18\n" +
-	" \x01(\rR\x0ecommandVersion\"\xb4\x01\n" +
+	" \x01(\rR\x0ecommandVersion\x12\x12\n" +
+	"\x04zone\x18\v \x01(\tR\x04zone\"\xb4\x01\n" +
 	"\rSessionRecord\x12 \n" +
 	"\fopened_at_ms\x18\x01 \x01(\x04R\n" +
 	"openedAtMs\x12 \n" +

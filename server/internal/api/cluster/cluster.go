@@ -30,7 +30,7 @@ type Backend interface {
 	ControlTerm() *control.Term
 	Execute(ctx context.Context, h *metasrvpb.RequestHeader, kind storagepb.CommandKind, command, result proto.Message) (*metasrvpb.ResponseHeader, error)
 	Log() *slog.Logger
-	MemberInfos() []*metasrvpb.Member
+	ProbedMemberInfos(ctx context.Context, ids []string) []*metasrvpb.Member
 	NotLeaderError() error
 	PauseReason(view state.View) string
 	ReadAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (member.ReadView, error)
@@ -100,9 +100,10 @@ func (s *Service) ListMembers(ctx context.Context, req *metasrvpb.ListMembersReq
 	if err != nil {
 		return nil, err
 	}
-	return &metasrvpb.ListMembersResponse{
-		Header: r.Header(), Members: s.member.MemberInfos(), ConfigurationIndex: s.member.Status().ConfigurationIndex,
-	}, nil
+	resp := &metasrvpb.ListMembersResponse{Header: r.Header()}
+	resp.Members = s.member.ProbedMemberInfos(ctx, req.GetProbeMemberIds())
+	resp.ConfigurationIndex = s.member.Status().ConfigurationIndex
+	return resp, nil
 }
 
 func (s *Service) OpenSession(ctx context.Context, req *metasrvpb.OpenSessionRequest) (*metasrvpb.OpenSessionResponse, error) {
