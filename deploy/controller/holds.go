@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"math/rand/v2"
+	"slices"
 	"strings"
+	"sync"
 
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -12,6 +14,10 @@ import (
 // replicasPerRound is the mean number of replicas that metasrv scans in a round for the held pods,
 // and for the other pods. CheckStop scans all replicas of its node.
 const replicasPerRound = 50_000
+
+// maxChecksPerRound limits the calls of CheckStop for one set. They run concurrently, because each
+// waits for responses from other pods, and one response serves all calls that wait for it.
+const maxChecksPerRound = 256
 
 // checkStops asks metasrv whether the pods of s may stop. In a large cluster, it asks for a random
 // sample.
@@ -27,17 +33,36 @@ func (o *snapshot) checkStops(ctx context.Context, api metasrvClient, s *set) {
 			replicasByHold[p.isHeld()] += int(n.Replicas)
 		}
 	}
+	var held, others []*slot
 	for _, p := range s.active() {
-		if !p.isRegistered() || rand.IntN(replicasByHold[p.isHeld()]+1) > replicasPerRound {
-			continue
-		}
-		nodes, members := p.ids()
-		response, err := api.CheckStop(ctx, &metasrvpb.CheckStopRequest{NodeIds: nodes, MemberIds: members})
-		p.verdict = response.GetVerdict()
-		if err != nil {
-			p.verdict = &metasrvpb.StopVerdict{Reasons: []string{"the check failed: " + err.Error()}}
+		switch {
+		case !p.isRegistered() || rand.IntN(replicasByHold[p.isHeld()]+1) > replicasPerRound:
+		case p.isHeld():
+			held = append(held, p)
+		default:
+			others = append(others, p)
 		}
 	}
+	var checks sync.WaitGroup
+	for _, p := range slices.Concat(sample(held, maxChecksPerRound/2), sample(others, maxChecksPerRound/2)) {
+		checks.Go(func() { p.verdict = checkStop(ctx, api, p) })
+	}
+	checks.Wait()
+}
+
+// sample returns at most n random pods. It reorders pods.
+func sample(pods []*slot, n int) []*slot {
+	rand.Shuffle(len(pods), func(i, j int) { pods[i], pods[j] = pods[j], pods[i] })
+	return pods[:min(len(pods), n)]
+}
+
+func checkStop(ctx context.Context, api metasrvClient, p *slot) *metasrvpb.StopVerdict {
+	nodes, members := p.ids()
+	response, err := api.CheckStop(ctx, &metasrvpb.CheckStopRequest{NodeIds: nodes, MemberIds: members})
+	if err != nil {
+		return &metasrvpb.StopVerdict{Reasons: []string{"the check failed: " + err.Error()}}
+	}
+	return response.GetVerdict()
 }
 
 func refusal(v *metasrvpb.StopVerdict) string {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
@@ -19,8 +20,18 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// maxListedRegions limits StopVerdict.region_ids.
-const maxListedRegions = 100
+// maxListedRegions limits StopVerdict.region_ids, and maxListedNodes the nodes in a reason.
+const maxListedRegions, maxListedNodes = 100, 20
+
+// Stop is a planned stop of datanodes.
+type Stop struct {
+	Nodes []metasrv.NodeID
+	// Reserved has the nodes that count as stopped.
+	Reserved map[metasrv.NodeID]bool
+	// Responded tells for each probed node whether it has responded. Other nodes are judged by
+	// their last heartbeats.
+	Responded map[metasrv.NodeID]bool
+}
 
 // nodeCheck finds what the stop of some datanodes would cost.
 type nodeCheck struct {
@@ -28,32 +39,40 @@ type nodeCheck struct {
 	// stopping has the nodes in question. staying has the other nodes that can be
 	// relied on.
 	stopping, staying map[uint64]bool
+	// silent has the other nodes that don't respond.
+	silent map[uint64]bool
+	// consulted has the nodes on which the result depends. missed has those of the regions and
+	// groups that the stop would harm.
+	consulted, missed map[uint64]bool
 	// leaving has the replicas that procedures are about to remove without a replacement.
 	leaving map[uint64]bool
 	// groupSurvives tells for each group with a stopping node whether it keeps a possible writer.
 	groupSurvives map[string]bool
 }
 
-// CheckNodes adds the cost of stopping the given nodes to verdict. The reserved nodes count as
-// stopped. It returns ErrNodeNotFound for an unknown node.
+// CheckNodes adds the cost of stop to verdict. It returns the nodes that it has counted as working
+// although they were not probed. It returns ErrNodeNotFound for an unknown node.
 func CheckNodes(
-	ctx context.Context, c *observed.Cluster, index *observed.Index, nodes []metasrv.NodeID, reserved map[metasrv.NodeID]bool, verdict *metasrvpb.StopVerdict,
-) error {
-	check, err := newNodeCheck(c, nodes, reserved)
+	ctx context.Context, c *observed.Cluster, index *observed.Index, stop Stop, verdict *metasrvpb.StopVerdict,
+) (assumed []metasrv.NodeID, err error) {
+	check, err := newNodeCheck(c, stop)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	route, byCost := &storagepb.RouteRecord{}, map[string]int{}
-	for stored, err := range index.RoutesOnNodes(nodes) {
+	for stored, err := range index.RoutesOnNodes(stop.Nodes) {
 		if err = cmp.Or(err, ctx.Err()); err == nil {
 			err = stored.Decode(route)
 		}
 		if err != nil {
-			return err
+			return nil, err
 		}
 		for _, region := range route.Regions {
 			if cost := check.costFor(route, region); cost != "" {
 				byCost[cost]++
+				for _, r := range region.Replicas {
+					check.missed[r.NodeId] = true
+				}
 				if verdict.Regions++; verdict.Regions <= maxListedRegions {
 					verdict.RegionIds = append(verdict.RegionIds, region.RegionId)
 				}
@@ -72,20 +91,76 @@ func CheckNodes(
 			verdict.Reasons = append(verdict.Reasons, fmt.Sprintf("group %q would have no in-sync node that can write", group))
 		}
 	}
-	return nil
+	if reason := check.silenceReason(); reason != "" {
+		verdict.Reasons = append(verdict.Reasons, reason)
+	}
+	for id := range check.consulted {
+		if _, probed := stop.Responded[metasrv.NodeID(id)]; check.staying[id] && !probed {
+			assumed = append(assumed, metasrv.NodeID(id))
+		}
+	}
+	return assumed, nil
 }
 
-func newNodeCheck(c *observed.Cluster, nodes []metasrv.NodeID, reserved map[metasrv.NodeID]bool) (*nodeCheck, error) {
-	k := &nodeCheck{cluster: c, stopping: map[uint64]bool{}, staying: map[uint64]bool{}, leaving: map[uint64]bool{}, groupSurvives: map[string]bool{}}
+// silenceReason names the silent nodes that could have changed a no. It returns "" if there are
+// none.
+func (k *nodeCheck) silenceReason() string {
+	var names []string
+	for _, id := range slices.Sorted(maps.Keys(k.missed)) {
+		if k.silent[id] {
+			names = append(names, fmt.Sprint(id))
+		}
+	}
+	switch n := len(names); {
+	case n == 0:
+		return ""
+	case n == 1:
+		return "node " + names[0] + " doesn't respond"
+	case n > maxListedNodes:
+		return fmt.Sprintf("nodes %s and %d more don't respond", strings.Join(names[:maxListedNodes], ", "), n-maxListedNodes)
+	}
+	return "nodes " + strings.Join(names, ", ") + " don't respond"
+}
+
+// stays reports whether a node can be relied on, and records that the result depends on it.
+func (k *nodeCheck) stays(node uint64) bool {
+	k.consulted[node] = true
+	return k.staying[node]
+}
+
+// anyStays reports whether one of the nodes can be relied on. It consults all of them, so that they
+// are probed together.
+func (k *nodeCheck) anyStays(nodes []metasrv.NodeID) (found bool) {
+	for _, id := range nodes {
+		found = k.stays(uint64(id)) || found
+	}
+	if !found {
+		for _, id := range nodes {
+			k.missed[uint64(id)] = true
+		}
+	}
+	return found
+}
+
+func newNodeCheck(c *observed.Cluster, stop Stop) (*nodeCheck, error) {
+	k := &nodeCheck{
+		cluster: c, stopping: map[uint64]bool{}, staying: map[uint64]bool{}, silent: map[uint64]bool{},
+		consulted: map[uint64]bool{}, missed: map[uint64]bool{}, leaving: map[uint64]bool{}, groupSurvives: map[string]bool{},
+	}
 	statuses, err := c.Nodes()
 	if err != nil {
 		return nil, err
 	}
 	for _, s := range statuses {
-		works := s.State == metasrvpb.NodeState_NODE_STATE_LIVE && s.Connected && s.StoppingSince.IsZero() && !s.Stat.GetDiskFull()
-		k.staying[uint64(s.ID)] = works && !reserved[s.ID] && !slices.Contains(nodes, s.ID)
+		if slices.Contains(stop.Nodes, s.ID) {
+			continue
+		}
+		responded, probed := stop.Responded[s.ID]
+		responds := s.State == metasrvpb.NodeState_NODE_STATE_LIVE && s.Connected && (responded || !probed)
+		k.silent[uint64(s.ID)] = !responds
+		k.staying[uint64(s.ID)] = responds && s.StoppingSince.IsZero() && !s.Stat.GetDiskFull() && !stop.Reserved[s.ID]
 	}
-	for _, id := range nodes {
+	for _, id := range stop.Nodes {
 		s, err := c.Tracker.Node(c.View, id, c.Now)
 		if err != nil {
 			return nil, err
@@ -101,7 +176,7 @@ func newNodeCheck(c *observed.Cluster, nodes []metasrv.NodeID, reserved map[meta
 		if err != nil {
 			return nil, err
 		}
-		replaced := r.Spec.Kind == metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION && !k.staying[r.Spec.TargetNodeId]
+		replaced := r.Spec.Kind == metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION && !k.stays(r.Spec.TargetNodeId)
 		if replaced || r.Spec.Kind == metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_REPLICA {
 			k.leaving[r.Spec.ReplicaId] = true
 		}
@@ -116,19 +191,22 @@ func (k *nodeCheck) keepsWriter(name string) (bool, error) {
 		return false, err
 	}
 	view, err := k.cluster.Tracker.GroupView(k.cluster.View, group, k.cluster.Now)
-	return slices.ContainsFunc(view.Members, func(m heartbeat.GroupMember) bool {
-		return m.InSync && m.CanWrite && !m.SetBack && k.staying[uint64(m.ID)]
-	}), err
+	var writers []metasrv.NodeID
+	for _, m := range view.Members {
+		if m.InSync && m.CanWrite && !m.SetBack {
+			writers = append(writers, m.ID)
+		}
+	}
+	return k.anyStays(writers), err
 }
 
 // sharedCostFor is costFor for a region in a shared store.
 func (k *nodeCheck) sharedCostFor(route *storagepb.RouteRecord, region *storagepb.RegionRecord) string {
-	stays := func(id metasrv.NodeID) bool { return k.staying[uint64(id)] }
 	owner := observed.LeaderNode(region)
 	switch {
-	case stays(owner):
+	case k.stays(uint64(owner)):
 		return ""
-	case !slices.ContainsFunc(k.cluster.PossibleOwners(route, 0), stays):
+	case !k.anyStays(k.cluster.PossibleOwners(route, 0)):
 		return "would have no datanode that reaches the shared store"
 	case k.stopping[uint64(owner)] && control.Quarantined(k.cluster.View):
 		return "would get no other owner until the quarantine ends"
@@ -161,8 +239,8 @@ func (k *nodeCheck) costFor(route *storagepb.RouteRecord, region *storagepb.Regi
 	}
 	blocked := uint32(0) // they store writes, but can't take over
 	for _, r := range region.Replicas {
-		works := k.staying[r.NodeId] && c.ElectionCondition(region)(r) == router.Reachable
-		if cause := c.Fault(region, r).Cause; r.InSync && works && !k.leaving[r.ReplicaId] && (cause == 0 || cause == nodehealth.StorageSlow) {
+		works := r.InSync && k.stays(r.NodeId) && c.ElectionCondition(region)(r) == router.Reachable
+		if cause := c.Fault(region, r).Cause; works && !k.leaving[r.ReplicaId] && (cause == 0 || cause == nodehealth.StorageSlow) {
 			left++
 			if c.IsBlocked(r) {
 				blocked++

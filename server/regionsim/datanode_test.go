@@ -61,6 +61,8 @@ type datanode struct {
 	// oldRelease is set if the node can't describe its replicas, like those of earlier releases.
 	oldRelease bool
 	program    program
+	// strip, if set, removes the fields from a heartbeat that an earlier release lacks.
+	strip func(*metasrvpb.HeartbeatRequest)
 	// name and port are the address of the next process. dead is set if the node never starts
 	// again.
 	name string

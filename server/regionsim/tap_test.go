@@ -44,6 +44,9 @@ func (s *tappedStream) SendMsg(m any) error {
 	if req.WallTimeMs != 0 {
 		req.WallTimeMs += s.n.clockOffset.Milliseconds()
 	}
+	if s.n.strip != nil {
+		s.n.strip(req)
+	}
 	if s.n.corrupt != nil && req.GetNodeStat() != nil {
 		req = proto.CloneOf(req)
 		s.n.corrupt(req)

@@ -173,6 +173,7 @@ func (c *cluster) start(i int) {
 	cfg.NodeID, cfg.DataDir = m.id, c.folder(m)
 	cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = m.grpc(), m.raft(), m.ip+":3"
 	cfg.Insecure = true
+	cfg.Zone = fmt.Sprint("zone-", i)
 	if c.schedule.hidesAddresses {
 		cfg.AdvertiseGRPCAddr = fmt.Sprintf("172.17.0.%d:1", i+1)
 		c.net.Hold(clients, cfg.AdvertiseGRPCAddr)

@@ -41,12 +41,14 @@ type Member interface {
 	PauseReason(view state.View) string
 	Reachability() *reach.Tracker
 	PeerStatus() raftfsm.PeerStatus
+	ProbeMembers(ctx context.Context, ids []string) []raftfsm.Member
 	ReplicaCounter() *observed.Counter
 	RequireLeader() error
 	BeginLeaderScan(ctx context.Context, h *metasrvpb.RequestHeader) (view member.ReadView, release func(), err error)
 	StalledVoters() []string
 	Status() raftfsm.Status
 	Term() *member.Term
+	UnansweredFor(id string) time.Duration
 	HeartbeatTracker() *heartbeat.Tracker
 	View() state.View
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -13,7 +14,6 @@ import (
 	"github.com/metasrv/metasrv/internal/stops"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/scheduler/observed"
 	"github.com/metasrv/metasrv/server/internal/member"
@@ -30,13 +30,50 @@ type StopPlan struct {
 	// deadline.
 	Current *storagepb.StopReservations
 	Wanted  []*storagepb.StopRecord
+
+	// assumedMembers and assumedNodes count as working, but have not been probed yet.
+	assumedMembers []string
+	assumedNodes   []metasrv.NodeID
 }
 
-// PlanStop finds what the stop of targets would cost, on top of the reserved stops.
+// stopEvidence has the results of the probes for one request.
+type stopEvidence struct {
+	members map[string]memberState
+	// nodes tells for each probed node whether it has responded.
+	nodes map[metasrv.NodeID]bool
+}
+
+// PlanStop finds what the stop of targets would cost, on top of the reserved stops. A yes relies
+// only on members and nodes that have responded to a probe during the call.
 func (m *Monitor) PlanStop(ctx context.Context, t *member.Term, targets stops.Targets) (StopPlan, error) {
 	if n := len(targets.GetNodeIds()) + len(targets.GetMemberIds()); n == 0 || n > maxStopTargets {
 		return StopPlan{}, metasrv.InvalidArgument("node_ids", "must name 1 to %d nodes and members together with member_ids, not %d", maxStopTargets, n)
 	}
+	evidence := stopEvidence{members: map[string]memberState{}, nodes: map[metasrv.NodeID]bool{}}
+	for {
+		plan, err := m.planStopWith(ctx, t, targets, evidence)
+		if err != nil || !plan.Verdict.Ok || len(plan.assumedMembers)+len(plan.assumedNodes) == 0 {
+			return plan, err
+		}
+		m.probeAssumed(ctx, t, plan, evidence)
+	}
+}
+
+// probeAssumed probes the members and nodes on which plan relies, and adds the results to evidence.
+func (m *Monitor) probeAssumed(ctx context.Context, t *member.Term, plan StopPlan, evidence stopEvidence) {
+	var members sync.WaitGroup
+	defer members.Wait()
+	members.Go(func() { maps.Copy(evidence.members, m.probeMembers(ctx, plan.assumedMembers)) })
+	for _, id := range plan.assumedNodes {
+		evidence.nodes[id] = true
+	}
+	for _, id := range t.Tracker.AwaitResponses(ctx, plan.assumedNodes) {
+		evidence.nodes[id] = false
+	}
+}
+
+// planStopWith is like PlanStop, but uses the last known state where evidence has none.
+func (m *Monitor) planStopWith(ctx context.Context, t *member.Term, targets stops.Targets, evidence stopEvidence) (StopPlan, error) {
 	view, leave, err := m.member.BeginLeaderScan(ctx, nil)
 	if err != nil {
 		return StopPlan{}, err
@@ -48,6 +85,11 @@ func (m *Monitor) PlanStop(ctx context.Context, t *member.Term, targets stops.Ta
 	}
 	view.View = index.View
 	now, members := t.Now(), m.memberStates()
+	for id, probed := range evidence.members {
+		if members[id].voter && members[id].fault == "" {
+			members[id] = probed
+		}
+	}
 	plan := StopPlan{Verdict: &metasrvpb.StopVerdict{}, Current: stops.Current(view, now)}
 	plan.Current.Stops = slices.DeleteFunc(plan.Current.Stops, func(s *storagepb.StopRecord) bool {
 		process := members[s.MemberId].processID
@@ -60,14 +102,14 @@ func (m *Monitor) PlanStop(ctx context.Context, t *member.Term, targets stops.Ta
 	if err := plan.addMembers(members, slices.Compact(slices.Sorted(slices.Values(targets.GetMemberIds())))); err != nil {
 		return StopPlan{}, err
 	}
-	if err := plan.addNodes(ctx, t, index, slices.Compact(slices.Sorted(slices.Values(targets.GetNodeIds())))); err != nil {
+	if err := plan.addNodes(ctx, t, index, slices.Compact(slices.Sorted(slices.Values(targets.GetNodeIds()))), evidence.nodes); err != nil {
 		return StopPlan{}, err
 	}
 	plan.Verdict.Ok = len(plan.Verdict.Reasons) == 0
 	return plan, nil
 }
 
-func (p *StopPlan) addNodes(ctx context.Context, t *member.Term, index *observed.Index, ids []uint64) error {
+func (p *StopPlan) addNodes(ctx context.Context, t *member.Term, index *observed.Index, ids []uint64, responded map[metasrv.NodeID]bool) (err error) {
 	if len(ids) == 0 {
 		return nil
 	}
@@ -84,55 +126,7 @@ func (p *StopPlan) addNodes(ctx context.Context, t *member.Term, index *observed
 		}
 	}
 	cluster := observed.New(index.View, t.Tracker, nil, time.Now())
-	return stopcost.CheckNodes(ctx, cluster, index, nodes, stops.ReservedNodes(index.View, t.Now()), p.Verdict)
-}
-
-// memberState is what a stop depends on. processID is 0 if it is unknown.
-type memberState struct {
-	voter, works bool
-	processID    uint64
-}
-
-func (m *Monitor) memberStates() map[string]memberState {
-	states := map[string]memberState{}
-	for _, other := range m.member.Members() {
-		states[other.Record.GetId()] = memberState{other.Voter, m.isWorking(other), other.Report.GetProcessId()}
-	}
-	states[m.member.ID()] = memberState{true, m.member.Status().DiskFull == nil, m.member.Status().Process}
-	return states
-}
-
-// isWorking reports whether another member is known to be able to store entries.
-func (m *Monitor) isWorking(other raftfsm.Member) bool {
-	reports := other.Report != nil || m.member.View().ClusterVersion() < stops.MinVersion // early releases send no report
-	return reports && other.Silent == 0 && other.NotReady == "" && !other.DiskFull
-}
-
-func (p *StopPlan) addMembers(members map[string]memberState, ids []string) error {
-	for _, id := range ids {
-		state, known := members[id]
-		if !known {
-			return metasrv.ErrMemberNotFound.With("the cluster has no member %q", id)
-		}
-		p.Wanted = append(p.Wanted, &storagepb.StopRecord{MemberId: id, ProcessId: state.processID})
-	}
-	voters, left, absent := 0, 0, ""
-	for _, id := range slices.Sorted(maps.Keys(members)) {
-		if !members[id].voter {
-			continue
-		}
-		switch voters++; {
-		case slices.Contains(ids, id):
-		case slices.ContainsFunc(p.Current.Stops, func(s *storagepb.StopRecord) bool { return s.MemberId == id }):
-			absent += "; the stop of " + id + " is reserved"
-		case !members[id].works:
-			absent += "; " + id + " is not ready"
-		default:
-			left++
-		}
-	}
-	if majority := voters/2 + 1; left < majority && slices.ContainsFunc(ids, func(id string) bool { return members[id].voter }) {
-		p.Verdict.Reasons = append(p.Verdict.Reasons, fmt.Sprintf("%d of %d voters would be left, but the majority is %d%s", left, voters, majority, absent))
-	}
-	return nil
+	stop := stopcost.Stop{Nodes: nodes, Reserved: stops.ReservedNodes(index.View, t.Now()), Responded: responded}
+	p.assumedNodes, err = stopcost.CheckNodes(ctx, cluster, index, stop, p.Verdict)
+	return err
 }

@@ -285,13 +285,18 @@ func supersedes(list, other *metasrvpb.ListMembersResponse) bool {
 
 // fetchMemberList fetches the member list from endpoint. It returns nil on error.
 func (p Prober) fetchMemberList(ctx context.Context, endpoint string) *metasrvpb.ListMembersResponse {
+	return p.listMembers(ctx, endpoint, &metasrvpb.ListMembersRequest{
+		Header: &metasrvpb.RequestHeader{ReadLevel: metasrvpb.ReadLevel_READ_LEVEL_STALE},
+	})
+}
+
+// listMembers sends req to endpoint. It returns nil on error.
+func (p Prober) listMembers(ctx context.Context, endpoint string, req *metasrvpb.ListMembersRequest) *metasrvpb.ListMembersResponse {
 	conn, err := p.Connect(endpoint)
 	if err != nil {
 		return nil
 	}
 	defer conn.Close()
-	resp, _ := metasrvpb.NewClusterClient(conn).ListMembers(ctx, &metasrvpb.ListMembersRequest{ // nil after an error
-		Header: &metasrvpb.RequestHeader{ReadLevel: metasrvpb.ReadLevel_READ_LEVEL_STALE},
-	})
+	resp, _ := metasrvpb.NewClusterClient(conn).ListMembers(ctx, req) // nil after an error
 	return resp
 }

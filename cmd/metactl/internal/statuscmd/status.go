@@ -134,11 +134,13 @@ func CheckCluster(ctx context.Context, env *ctl.Env) (Result, error) {
 	if err := probe.DialAny(ctx, env.Endpoints); err != nil {
 		return Result{}, err
 	}
-	// Use only half the timeout for probing, so that a hung member leaves time for the Stats call
-	// below.
+	// Use only half the timeout for probing, so that a hung member leaves time for the calls below.
 	probeCtx, cancelProbe := context.WithTimeout(ctx, env.Timeout/2)
 	defer cancelProbe()
 	found := env.Prober().Cluster(probeCtx)
+	refreshCtx, cancelRefresh := context.WithTimeout(ctx, env.Timeout/4)
+	defer cancelRefresh()
+	env.Prober().Refresh(refreshCtx, &found)
 	results, members := found.Results, found.Members
 	if !slices.ContainsFunc(results, probe.Result.FinishedInTime) {
 		// All probes timed out. The members may just be slow, so report a timeout rather than an
@@ -157,7 +159,10 @@ func CheckCluster(ctx context.Context, env *ctl.Env) (Result, error) {
 		cluster.ProbeProblems = append(cluster.ProbeProblems, health.MemberListUnavailable())
 	}
 	if cluster.Leader.GetLeaderReady() {
-		err := env.WithClientTimeout(ctx, func(ctx context.Context, c *client.Client) (err error) {
+		// Dial only the leader, because a silent endpoint would use up the remaining time.
+		direct := *env
+		direct.Endpoints = []string{probe.LeaderOf(results).Endpoint}
+		err := direct.WithClientTimeout(ctx, func(ctx context.Context, c *client.Client) (err error) {
 			// Ignore --stale here, because only the metasrv leader tracks datanode liveness.
 			cluster.Stats, err = c.Cluster().Stats(ctx, &metasrvpb.StatsRequest{})
 			return err

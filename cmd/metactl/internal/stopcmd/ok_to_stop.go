@@ -8,6 +8,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -37,6 +38,8 @@ const maxShownRegions = 10
 const okToStopHelp = `
 
 The exit code is 0 for yes, 3 for no, and 1 if the question couldn't be answered.
+
+Before a yes, metasrv probes the members and nodes that must stay. A no names those that don't respond.
 
 A plain yes holds only for the moment. With --reserve, other callers count the stop as done, so two automations can't both get a
 yes for stops that conflict. The reservation ends when the process has restarted, when its time is up, or with --release.`
@@ -174,6 +177,14 @@ func askMembersToStop(ctx context.Context, env *ctl.Env, ids []string) (*metasrv
 	}
 	if s := found.HealthStatus; s.State == health.Unavailable || s.MemberFailures < len(ids) {
 		return &metasrvpb.StopVerdict{Reasons: []string{"the cluster is " + s.String()}}, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, env.Timeout)
+	defer cancel()
+	for _, a := range found.Results {
+		stays := a.Status.GetMember().GetVoter() && a.Status.GetNotReady() == "" && !slices.Contains(ids, a.ID)
+		if stays && !env.Prober().ConfirmsLeader(ctx, a.Endpoint) {
+			return &metasrvpb.StopVerdict{Reasons: []string{a.ID + " gets no response from the metasrv leader"}}, nil
+		}
 	}
 	return &metasrvpb.StopVerdict{Ok: true}, nil
 }
