@@ -17,9 +17,11 @@ func splitProblems(details []*metasrvpb.Problem, problemTexts, noticeTexts []str
 		return textProblems(problemTexts), textProblems(noticeTexts)
 	}
 	for _, p := range details {
-		if p.GetSeverity() == metasrvpb.ProblemSeverity_PROBLEM_SEVERITY_NOTICE {
+		switch {
+		case p.GetPartOf() != "": // the other problem stands for it
+		case p.GetSeverity() == metasrvpb.ProblemSeverity_PROBLEM_SEVERITY_NOTICE:
 			notices = append(notices, problem{p})
-		} else {
+		default:
 			problems = append(problems, problem{p})
 		}
 	}

@@ -221,6 +221,10 @@ func examplesOfChecks() map[string][]health.Problem {
 		return health.Datanode{ID: id, Addr: "10.0.0.5:4001", Zone: zone, SilentSince: silent, HasData: hasData}
 	}
 	voters := []health.Member{{ID: "m1", Voter: true}, {ID: "m2", Voter: true}, {ID: "m3", Voter: true}}
+	leaderless := health.Cluster{
+		Members:       []health.Member{{ID: "m1", Voter: true, Zone: "a"}, {ID: "m2", Voter: true, Zone: "a"}, {ID: "m3", Voter: true}},
+		ProbeProblems: []health.Problem{health.NoLeader()},
+	}
 	refusing := health.Cluster{Leader: &metasrvpb.StatusResponse{
 		Member: &metasrvpb.Member{Id: "m1"}, LeaderReady: true, Split: "m1, m2 and m3 have different states at index 7",
 		DiskFull: "the disk of member m1 is full", FullDiskMemberIds: []string{"m1"},
@@ -231,6 +235,7 @@ func examplesOfChecks() map[string][]health.Problem {
 			health.DatanodeCauses([]health.Datanode{up, down(2, "b", true), down(3, "b", true), down(4, "c", false), down(5, "c", false)}),
 			health.DatanodeCauses([]health.Datanode{down(2, "a", true), down(3, "a", true)}),
 		),
+		"WithoutParts": health.WithoutParts(slices.Concat(health.Evaluate(silentZoneCluster()).Details, health.Evaluate(leaderless).Details)),
 		"MemberCauses": health.MemberCauses("m1", voters, map[string]time.Time{"m2": silent, "m3": silent}),
 		"MemberProblems": slices.Concat(
 			health.Memory{Member: "m1", State: 3 * gib, Limit: 8 * gib, CanSetQuota: true}.MemberProblems(),
@@ -244,6 +249,22 @@ func examplesOfChecks() map[string][]health.Problem {
 		),
 		"Problems":        refusing.Problems(),
 		"ReportedNotices": health.ReportedNotices(nil, []string{"the certificate of member m2 for its peer port ends at 2030-03-01 12:00:00 UTC"}),
+	}
+}
+
+// silentZoneCluster returns a cluster that has lost one of three zones.
+func silentZoneCluster() health.Cluster {
+	ready := &metasrvpb.StatusResponse{LeaderReady: true}
+	return health.Cluster{
+		Leader:        ready,
+		Members:       []health.Member{{ID: "m1", Voter: true, Status: ready}, {ID: "m2", Voter: true, Status: ready}, {ID: "m3", Voter: true}},
+		ProbeProblems: []health.Problem{health.MemberUnresponsive("m3", time.Minute)},
+		Stats: &metasrvpb.StatsResponse{
+			SilentZones:  []*metasrvpb.SilentZone{{Name: "c", DatanodeIds: []uint64{3, 6}, FrontendIds: []uint64{103}, MemberIds: []string{"m3"}}},
+			ShortRegions: 6, DatanodeFailures: new(uint32(1)),
+			ShortRemedy: &metasrvpb.RegionRemedy{Step: metasrvpb.RegionStep_REGION_STEP_START_NODE, Regions: 3, NodeId: 3, InSilentZones: new(true)},
+			Repair:      &metasrvpb.RepairProgress{Replicas: 6, BeginsInMs: 540_000, DurationMs: 120_000},
+		},
 	}
 }
 

@@ -16,6 +16,9 @@ func (p Problem) ToProto() *metasrvpb.Problem {
 	if p.outage {
 		m.Outage = new(true)
 	}
+	if p.partOf != "" {
+		m.PartOf = new(p.partOf)
+	}
 	for _, s := range p.subjects {
 		m.Subjects = append(m.Subjects, &metasrvpb.ProblemSubject{Kind: string(s.kind), Id: s.id})
 	}
@@ -28,7 +31,7 @@ func (p Problem) ToProto() *metasrvpb.Problem {
 func fromProto(m *metasrvpb.Problem) Problem {
 	p := Problem{
 		kind: m.GetKind(), member: m.GetMember(), text: m.GetText(), severity: m.GetSeverity(), sinceMs: m.GetSinceMs(),
-		description: m.GetDescription(), command: m.GetCommand(), outage: m.GetOutage(),
+		description: m.GetDescription(), command: m.GetCommand(), outage: m.GetOutage(), partOf: m.GetPartOf(),
 	}
 	if p.severity == metasrvpb.ProblemSeverity_PROBLEM_SEVERITY_UNSPECIFIED { // from an earlier release
 		p.severity = severityDegraded

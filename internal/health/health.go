@@ -36,6 +36,7 @@ type Status struct {
 	// It is nil if there are no regions, or if the number is unknown.
 	DatanodeFailures *uint32 `json:"datanodeFailures,omitempty"`
 	// Problems are messages for operators. Each one names the command or the step that fixes it.
+	// A problem that is a part of another one has no message.
 	Problems []string `json:"problems"`
 	// Notices are warnings that don't affect State.
 	Notices []string `json:"notices,omitempty"`
@@ -71,6 +72,8 @@ type Member struct {
 	// Voter and NonVoter give the member's role in the raft configuration. Both are false if the
 	// member isn't listed, or the configuration is unknown.
 	Voter, NonVoter bool
+	// Zone is "" if it is unknown.
+	Zone string
 	// Status is nil if the member didn't respond. The cause is reported as a separate Problem.
 	Status *metasrvpb.StatusResponse
 }
@@ -83,7 +86,8 @@ func Evaluate(c Cluster) Status {
 	}
 	all = c.Pods.Adapt(all)
 	c.fillStartTimes(all)
-	problems, notices := SplitNotices(all)
+	all, causes := c.foldSilentZones(all, slices.Concat(c.Pods.Adapt(c.Causes), FromProtos(c.Stats.GetCauses())))
+	problems, notices := SplitNotices(WithoutParts(all))
 	v := Status{
 		State:          stateOf(all),
 		MemberFailures: c.toleratedMemberFailures(),
@@ -91,7 +95,7 @@ func Evaluate(c Cluster) Status {
 		Notices:        Texts(notices),
 		Details:        append([]Problem{}, all...),
 		Outage:         slices.ContainsFunc(problems, Problem.IsOutage),
-		Causes:         slices.Concat(c.Pods.Adapt(c.Causes), FromProtos(c.Stats.GetCauses())),
+		Causes:         causes,
 	}
 	if c.Stats != nil {
 		v.DatanodeFailures = c.Stats.DatanodeFailures
@@ -231,7 +235,12 @@ func (v Status) String() string {
 	if v.State == Unavailable {
 		return string(v.State)
 	}
-	text := fmt.Sprintf("%s; %s", v.State, failureToleranceText(uint64(v.MemberFailures), "more member"))
+	return fmt.Sprintf("%s; %s", v.State, v.tolerance())
+}
+
+// tolerance says how many more members and datanodes may fail.
+func (v Status) tolerance() string {
+	text := failureToleranceText(uint64(v.MemberFailures), "more member")
 	if v.DatanodeFailures != nil {
 		text += ", and " + failureToleranceText(uint64(*v.DatanodeFailures), "more datanode")
 	}

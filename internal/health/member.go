@@ -185,7 +185,7 @@ func ElectionPending() Problem {
 }
 
 func leaderless() Problem {
-	return rowOf("no_leader").problem(
+	return rowOf(kindNoLeader).problem(
 		"the cluster has no metasrv leader: metadata writes and heartbeats fail until a majority of the members is up and connected")
 }
 

@@ -30,6 +30,8 @@ type Problem struct {
 	advisedMove Move
 	// outage is true if rows can't be written or read.
 	outage bool
+	// partOf is the kind of the problem that explains this one, or "".
+	partOf string
 	// text is set only if the problem was received from a member.
 	text string
 }
@@ -50,6 +52,7 @@ const (
 	KindLeaseWait      = "lease_wait"
 	KindGroupUnhealthy = "unhealthy_group"
 
+	kindNoLeader         = "no_leader"
 	kindBootstrapPending = "bootstrap_pending"
 )
 

@@ -55,14 +55,19 @@ func RegionsUnwritable(n uint64, r *metasrvpb.RegionRemedy) Problem {
 // nodeDataNeeded is as in RegionsUnderReplicated.
 func RegionsReadOnly(n uint64, r *metasrvpb.RegionRemedy, nodeDataNeeded bool) Problem {
 	keepDisk := nodeDataNeeded || r.GetStep() == metasrvpb.RegionStep_REGION_STEP_MEND_DISK // a drain would prolong the outage
+	return rowOf(kindRegionsReadOnly).problem("%s %s below the minimum of in-sync replicas, so writes are refused", plural.Count(n, "region"), isOrAre(n)).
+		outageOf(r.GetTables()).
+		withRemedy(r, n, keepDisk).
+		acceptFewerCopies(r)
+}
+
+// acceptFewerCopies adds the step that lowers the minimum of in-sync replicas for the tables of r.
+func (p Problem) acceptFewerCopies(r *metasrvpb.RegionRemedy) Problem {
 	table := "NAME"
 	if names := r.GetTables().GetNames(); len(names) == 1 {
 		table = names[0]
 	}
-	return rowOf(kindRegionsReadOnly).problem("%s %s below the minimum of in-sync replicas, so writes are refused", plural.Count(n, "region"), isOrAre(n)).
-		outageOf(r.GetTables()).
-		withRemedy(r, n, keepDisk).
-		inspect("To accept writes with fewer copies", "metactl table alter "+shell.Arg(table, "--min-in-sync-replicas 1"))
+	return p.inspect("To accept writes with fewer copies", "metactl table alter "+shell.Arg(table, "--min-in-sync-replicas 1"))
 }
 
 // RegionsUnderReplicated describes n regions with too few in-sync replicas. r suggests an action on

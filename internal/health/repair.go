@@ -57,7 +57,7 @@ func DrainBlocked(node metasrv.NodeID, obstacle string) Problem {
 func ZoneLossStopsFailover(zone string, nodes, all int, maxPercent uint32) Problem {
 	return rowOf("critical_zone").problem("the loss of zone %q would stop failover, because it has %d of %d datanodes, and max-failed-percent is %d",
 		zone, nodes, all, maxPercent).
-		run("Add datanodes to other zones, or let one whole zone fail over", "metactl config set zone-failover on")
+		run("Add datanodes to other zones, or let one whole zone fail over", cmdZoneFailover)
 }
 
 // MinInSyncNotApplied describes tables that can't get the cluster's minimum of in-sync replicas.

@@ -2,7 +2,6 @@ package health
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -95,8 +94,5 @@ const msgFailoverPaused = "regions of failed datanodes are not given to other da
 
 // FailoverPaused describes paused region failover. advice and command say how to resume it.
 func FailoverPaused(cause, advice, command string) Problem {
-	if advice != "" {
-		advice = strings.ToUpper(advice[:1]) + advice[1:]
-	}
-	return rowOf(KindFailoverPaused).problem("%s", msgFailoverPaused+cause).run(advice, command)
+	return rowOf(KindFailoverPaused).problem("%s", msgFailoverPaused+cause).run(capitalize(advice), command)
 }

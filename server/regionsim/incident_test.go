@@ -51,7 +51,7 @@ func TestOverviewNamesCauseAndNextStep(t *testing.T) {
 		},
 		"lost zone": {
 			[]string{"a", "a", "b", "b", "c", "c"}, func(c *scenario) { c.bringDown(c.node(3), c.node(4)) },
-			[]string{"health degraded", `Zone "b" is down: its datanodes 3 and 4`, "Check the power and the network", "Start nodes 3 and 4 again"},
+			[]string{"health degraded", `Zone "b" is silent: nothing is heard from datanodes 3 and 4`, "Check the power and the network", "metactl node drain"},
 		},
 		"zone with a live drained datanode": {
 			[]string{"a", "b", "b", "b"}, func(c *scenario) {

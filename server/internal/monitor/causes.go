@@ -13,7 +13,16 @@ import (
 )
 
 // datanodeCauses returns the zones and the datanodes that are down. c must belong to the term t.
-func datanodeCauses(t *control.Term, c *observed.Cluster, statuses []heartbeat.NodeStatus, counts observed.Counts) []health.Problem {
+func datanodeCauses(
+	t *control.Term, c *observed.Cluster, statuses []heartbeat.NodeStatus, counts observed.Counts, inSilentZone map[uint64]bool,
+) []health.Problem {
+	// With the first failure in a silent zone, its other datanodes count as down too.
+	lostZones := map[string]bool{}
+	for _, s := range statuses {
+		if inSilentZone[uint64(s.ID)] && hasFailed(c, s) {
+			lostZones[s.Record.GetInfo().GetLabels()["zone"]] = true
+		}
+	}
 	var nodes []health.Datanode
 	for _, s := range statuses {
 		// A drained datanode may be stopped. While it runs, it shows that its zone is up.
@@ -26,8 +35,8 @@ func datanodeCauses(t *control.Term, c *observed.Cluster, statuses []heartbeat.N
 			ID: s.ID, Addr: s.Record.GetPeer().GetAddr(), Zone: info.GetLabels()["zone"],
 			HasData: counts[uint64(s.ID)].Replicas > 0 || info.GetGroup() != "",
 		}
-		failed := s.State == metasrvpb.NodeState_NODE_STATE_DOWN || info.GetKeepsLeases() && c.Tracker.HasFailed(s.ID, c.Now)
 		flaps := s.Fault.Cause == nodehealth.Flapping && s.State != metasrvpb.NodeState_NODE_STATE_DOWN
+		failed := hasFailed(c, s) || lostZones[n.Zone]
 		if failed && !flaps && !drained && !c.OmitsReplicaReport(uint64(s.ID)) {
 			n.SilentSince = c.Now.Add(-t.Downtime(s, c.Now))
 			n.HasData = n.HasData || moves.CheckNoUnlistedData(c, s.Record) != nil
@@ -35,6 +44,11 @@ func datanodeCauses(t *control.Term, c *observed.Cluster, statuses []heartbeat.N
 		nodes = append(nodes, n)
 	}
 	return health.DatanodeCauses(nodes)
+}
+
+// hasFailed reports whether a datanode is down, or has been silent for longer than its leases.
+func hasFailed(c *observed.Cluster, s heartbeat.NodeStatus) bool {
+	return s.State == metasrvpb.NodeState_NODE_STATE_DOWN || s.Record.GetInfo().GetKeepsLeases() && c.Tracker.HasFailed(s.ID, c.Now)
 }
 
 // frontendCauses returns a cause if frontends are registered, and all of them are down.

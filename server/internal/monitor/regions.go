@@ -3,6 +3,7 @@ package monitor
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
@@ -15,7 +16,9 @@ import (
 )
 
 // countRegions sets the counts of regions in resp, and their remedies.
-func (m *Monitor) countRegions(ctx context.Context, index *observed.Index, cluster *observed.Cluster, resp *metasrvpb.StatsResponse) error {
+func (m *Monitor) countRegions(
+	ctx context.Context, index *observed.Index, cluster *observed.Cluster, inSilentZone map[uint64]bool, resp *metasrvpb.StatsResponse,
+) error {
 	regions, fewest := index.Totals()
 	counter, route := cluster.NewRegionHealthCounter(m.member.PauseReason(index.View) != ""), &storagepb.RouteRecord{}
 	counter.AddHealthyTables(fewest)
@@ -34,11 +37,11 @@ func (m *Monitor) countRegions(ctx context.Context, index *observed.Index, clust
 		readOnly.update(index.View, stored.Table, counter.ReadOnly)
 	}
 	resp.Regions, resp.UnservedRegions, resp.LostRegions, resp.ShortRegions = regions, counter.Regions, counter.Lost, counter.Short
-	resp.LostRemedy = bestRemedy(counter.ForLost, &lost.names)
-	resp.UnservedRemedy = bestRemedy(counter.ForWaiting, &waiting.names)
-	resp.ShortRemedy = bestRemedy(counter.ForShort, nil)
+	resp.LostRemedy = bestRemedy(counter.ForLost, &lost.names, inSilentZone)
+	resp.UnservedRemedy = bestRemedy(counter.ForWaiting, &waiting.names, inSilentZone)
+	resp.ShortRemedy = bestRemedy(counter.ForShort, nil, inSilentZone)
 	if counter.ReadOnly > 0 {
-		resp.ReadOnlyRegions, resp.ReadOnlyRemedy = new(counter.ReadOnly), bestRemedy(counter.ForReadOnly, &readOnly.names)
+		resp.ReadOnlyRegions, resp.ReadOnlyRemedy = new(counter.ReadOnly), bestRemedy(counter.ForReadOnly, &readOnly.names, inSilentZone)
 	}
 	if counter.Fewest >= 0 {
 		resp.DatanodeFailures = new(uint32(max(0, counter.Fewest-1)))
@@ -70,13 +73,20 @@ type remedies interface {
 }
 
 // bestRemedy returns the best remedy with its tables and datanodes, or nil if there is none.
-func bestRemedy(all remedies, tables *metasrvpb.NameSample) *metasrvpb.RegionRemedy {
+func bestRemedy(all remedies, tables *metasrvpb.NameSample, inSilentZone map[uint64]bool) *metasrvpb.RegionRemedy {
 	r := all.Best()
 	if r == nil {
 		return nil
 	}
 	r.Tables = tables
-	if nodes := all.NodesToStart(); r.Step == metasrvpb.RegionStep_REGION_STEP_START_NODE && len(nodes) > 1 {
+	if r.Step != metasrvpb.RegionStep_REGION_STEP_START_NODE {
+		return r
+	}
+	nodes := all.NodesToStart()
+	if !slices.ContainsFunc(nodes, func(id metasrv.NodeID) bool { return !inSilentZone[uint64(id)] }) {
+		r.InSilentZones = new(true)
+	}
+	if len(nodes) > 1 {
 		r.Nodes = &metasrvpb.NameSample{}
 		for _, id := range nodes {
 			health.AddName(r.Nodes, id)

@@ -34,15 +34,23 @@ func (m *Monitor) ClusterStats(ctx context.Context, req *metasrvpb.StatsRequest)
 	}
 	counts := catalog.Count(view)
 	resp := &metasrvpb.StatsResponse{Header: view.Header(), Catalogs: counts.Catalogs, Schemas: counts.Schemas, Tables: counts.PublicTables}
-	if err := m.countRegions(ctx, index, cluster, resp); err != nil {
+	t := m.member.Term()
+	leads := t != nil && t.Tracker == cluster.Tracker
+	if leads {
+		processes := m.zoneProcesses(t.Term, cluster, statuses)
+		resp.SilentZones = silentZones(processes, t.Tracker.Config().Interval+silenceSpread, cluster.Now)
+	}
+	inSilentZone := datanodesOf(resp.SilentZones)
+	if err := m.countRegions(ctx, index, cluster, inSilentZone, resp); err != nil {
 		return nil, err
 	}
-	if t := m.member.Term(); t != nil && t.Tracker == cluster.Tracker {
+	if leads {
 		replicas, err := m.member.ReplicaCounter().At(ctx, view)
 		if err != nil {
 			return nil, err
 		}
-		causes := slices.Concat(datanodeCauses(t.Term, cluster, statuses, replicas), storeVersionCauses(cluster, statuses, replicas), frontendCauses(statuses))
+		causes := slices.Concat(datanodeCauses(t.Term, cluster, statuses, replicas, inSilentZone),
+			storeVersionCauses(cluster, statuses, replicas), frontendCauses(statuses))
 		resp.Causes = health.ToProtos(causes)
 		addRepairs(t, statuses, resp)
 	}

@@ -26,7 +26,7 @@ const (
 )
 
 // kindsWithOwnEvents are the kinds of problems that other events already report.
-var kindsWithOwnEvents = []string{health.KindQuarantined, health.KindNonVoter, "scheduler_paused", "nodes_down"}
+var kindsWithOwnEvents = []string{health.KindQuarantined, health.KindNonVoter, "scheduler_paused", "nodes_down", health.KindSilentZone}
 
 // detection records whether this metasrv leader has found a problem or a suspicion itself.
 type detection struct {

@@ -34,8 +34,8 @@ type Screen struct {
 func (s Screen) Health(status health.Status) {
 	text, color := verdict(status)
 	s.wrap(color, "", text)
-	problems, notices := health.SplitNotices(status.Details)
-	causes, harmless := health.SplitNotices(status.Causes)
+	problems, notices := health.SplitNotices(health.WithoutParts(status.Details))
+	causes, harmless := health.SplitNotices(health.WithoutParts(status.Causes))
 	for _, p := range causes {
 		s.problem("cause   ", p)
 	}

@@ -35,7 +35,7 @@ func HealthInput(results []Result, members []*metasrvpb.Member) health.Cluster {
 		if slices.ContainsFunc(results, func(a Result) bool { return a.Err == nil && !a.OtherCluster && a.ID == m.GetId() }) {
 			continue
 		}
-		c.Members = append(c.Members, health.Member{ID: m.GetId(), Voter: m.GetVoter(), NonVoter: !m.GetVoter()})
+		c.Members = append(c.Members, health.Member{ID: m.GetId(), Voter: m.GetVoter(), NonVoter: !m.GetVoter(), Zone: m.GetZone()})
 		if m.GetGrpcAddr() == "" && !health.HasKnownCause(c.Leader.GetProblems(), m.GetId()) {
 			c.ProbeProblems = append(c.ProbeProblems, health.MemberAddressUnknown(m.GetId(), leader != nil))
 		}
@@ -44,7 +44,8 @@ func HealthInput(results []Result, members []*metasrvpb.Member) health.Cluster {
 		counted := slices.ContainsFunc(c.Members, func(m health.Member) bool { return m.ID == a.ID }) // skip duplicate processes
 		if a.Err == nil && !a.OtherCluster && !counted {
 			votes, listed := voters[a.ID]
-			c.Members = append(c.Members, health.Member{ID: a.ID, Voter: votes, NonVoter: listed && !votes, Status: a.Status})
+			zone := a.Status.GetMember().GetZone()
+			c.Members = append(c.Members, health.Member{ID: a.ID, Voter: votes, NonVoter: listed && !votes, Zone: zone, Status: a.Status})
 		}
 	}
 	return c
