@@ -66,6 +66,8 @@ type heartbeatStream struct {
 	// lastResponse is the time of the last response, or of the start of the stream, in ns since
 	// task.startedAt.
 	lastResponse atomic.Int64
+	// roundTripUs is the latest result of measureRoundTrip.
+	roundTripUs atomic.Uint64
 
 	// The sending goroutine owns the following fields.
 	sequence uint64
@@ -124,6 +126,7 @@ func (t *HeartbeatTask) runStream(ctx context.Context, w *memberPicker, worker *
 	if err != nil {
 		return false, err
 	}
+	leaderWatch.Go(func() { s.measureRoundTrip(ctx, cc) })
 	ended := make(chan struct{})
 	var receiving sync.WaitGroup
 	var receiveErr error
@@ -219,6 +222,7 @@ func (s *heartbeatStream) sendHeartbeat(ctx context.Context) error {
 		Probe:         &probe,
 		Stopping:      t.stopping.Load(),
 		Demand:        t.cfg.Units.tableLimiter().drainDemand(),
+		RoundTripUs:   s.roundTripUs.Load(),
 
 		WrongAddresses: t.client.wrongAddresses.drain(2 * t.currentInterval()),
 	}

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"fmt"
 	"html/template"
 	"maps"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/internal/plural"
+	"github.com/metasrv/metasrv/internal/roundtrip"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -29,6 +31,7 @@ var templateFuncs = template.FuncMap{
 	"plural":     formatCountOf[uint32],
 	"rate":       formatRate,
 	"region":     func(id uint64) metasrv.RegionID { return metasrv.RegionID(id) },
+	"roundTrip":  formatRoundTrip,
 	"shortName":  shortName,
 	"tableHref":  tableHref,
 	"time":       formatTime,
@@ -68,6 +71,10 @@ func formatDuration(ms uint64) string {
 	default:
 		return fmt.Sprintf("%d days", seconds/(24*3600))
 	}
+}
+
+func formatRoundTrip(us uint64) string {
+	return cmp.Or(strings.Replace(roundtrip.Format(us), "ms", "\u00a0ms", 1), "–")
 }
 
 func formatTime(unixMs int64) string {

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/metasrv/metasrv/internal/roundtrip"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -23,6 +24,9 @@ func (n node) IsLive() bool { return n.GetState() == metasrvpb.NodeState_NODE_ST
 func (n node) IsFrontend() bool {
 	return n.GetInfo().GetRole() == metasrvpb.NodeRole_NODE_ROLE_FRONTEND
 }
+
+// ToZones returns the node's round trips to other datanodes, by their zone.
+func (n node) ToZones() []roundtrip.Zone { return head(roundtrip.ByZone(n.GetPeerRoundTrips()), 5) }
 
 // matches reports whether the node's id is query, or its address, state or labels contain query.
 func (n node) matches(query string) bool {

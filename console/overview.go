@@ -1,6 +1,7 @@
 package console
 
 import (
+	"github.com/metasrv/metasrv/internal/roundtrip"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -53,6 +54,11 @@ func (o overviewPage) Tolerance() string {
 		text += " and " + formatCountOf(h.GetDatanodeFailures(), "datanode")
 	}
 	return text + "."
+}
+
+// ToLeader returns the round trip of a member to the metasrv leader, in microseconds, or 0.
+func (o overviewPage) ToLeader(m *metasrvpb.Member) uint64 {
+	return roundtrip.LinkToLeader(m, o.Members.Data.GetMembers()).GetRoundTripUs()
 }
 
 // FromLeader reports whether a response has the data that only the metasrv leader knows.

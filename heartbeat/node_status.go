@@ -78,6 +78,11 @@ type NodeStatus struct {
 	StoppingSince time.Time
 	// ClockOffset is how far the node's wall clock is ahead of this member's clock.
 	ClockOffset time.Duration
+	// RoundTripUs is the round trip between a live node and this member, in microseconds, or 0.
+	RoundTripUs uint64
+	// PeerRoundTrips has the round trips of a live node to other datanodes, sorted by id. It is
+	// shared and must not be modified.
+	PeerRoundTrips []*metasrvpb.PeerRoundTrip
 }
 
 // Nodes returns the status of all nodes registered in v, sorted by id.
@@ -134,6 +139,10 @@ func (t *Tracker) fillStatus(s *NodeStatus, record *storagepb.NodeRecord, now ti
 	s.StoredDataVersion = ns.Reports.DataVersions.Stored
 	s.Anomalies = ns.Reports.Anomalies
 	s.ClockOffset = ns.Reports.ClockOffset()
+	if s.State == metasrvpb.NodeState_NODE_STATE_LIVE {
+		s.RoundTripUs = ns.RoundTrips.LeaderUs
+		s.PeerRoundTrips = ns.RoundTrips.Peers
+	}
 	s.Group = ns.Group.GroupReport
 	s.Unable = ns.Failures.BackoffReason(now)
 	s.Implausible = ns.Reports.PersistentFault(now)

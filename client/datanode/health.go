@@ -132,7 +132,7 @@ func (m *Manager) advice() *metasrvpb.HealthAdvice {
 
 // healthReport returns the report for a heartbeat. diskErr is the result of the last ProbeDisk.
 func (m *Manager) healthReport(diskErr error) *metasrvpb.HealthReport {
-	report := &metasrvpb.HealthReport{Pings: m.cfg.Pinger != nil, UnreachablePeers: m.pings.Unreachable()}
+	report := &metasrvpb.HealthReport{Pings: m.cfg.Pinger != nil, UnreachablePeers: m.pings.Unreachable(), RoundTrips: m.pings.RoundTrips()}
 	m.health.fill(report)
 	report.RefusedSenders = m.guard.RefusedSenders(func(id metasrv.RegionID) uint64 { return m.state(id).Epoch })
 	switch m.conditionOf(diskErr) {

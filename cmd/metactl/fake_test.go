@@ -33,6 +33,7 @@ type fakeCluster struct {
 	//   - broken: healthy, except for the state of the last member
 	//   - lost, unserved: healthy, but some regions can't be written
 	//   - paused: healthy, but the scheduler is paused
+	//   - distant: healthy, and some members and nodes report round trips
 	//   - bootstrapping: the members wait for the last initial member
 	//   - waiting: healthy, but the last member has no state yet
 	//   - fed: healthy, but the last member has only a state that is too late for a comparison
@@ -157,7 +158,7 @@ func (c *fakeCluster) delay(
 func (m *fakeMember) leads() bool { return m.index == int(m.cluster.leads.Load()) }
 
 func (c *fakeCluster) isHealthy() bool {
-	return slices.Contains([]string{"healthy", "slow", "broken", "waiting", "fed", "young", "leased", "lost", "unserved", "deaf", "paused"}, c.state)
+	return slices.Contains([]string{"healthy", "slow", "broken", "waiting", "fed", "young", "leased", "lost", "unserved", "deaf", "paused", "distant"}, c.state)
 }
 
 func (c *fakeCluster) hasLeader() bool { return c.state != "leaderless" && c.state != "bootstrapping" }
@@ -182,6 +183,9 @@ func (m *fakeMember) pb() *metasrvpb.Member {
 	}
 	if m.gone.Load() {
 		member.SilentMs = 65_000
+	}
+	if m.cluster.state == "distant" {
+		addLinks(member)
 	}
 	return member
 }
@@ -284,7 +288,7 @@ func (m *fakeMember) ListNodes(
 	if err := m.refuse(r.Header); err != nil {
 		return nil, err
 	}
-	nodes := slices.DeleteFunc(fakeNodes(), func(n *metasrvpb.Node) bool {
+	nodes := slices.DeleteFunc(m.cluster.nodes(), func(n *metasrvpb.Node) bool {
 		return r.Role != metasrvpb.NodeRole_NODE_ROLE_UNSPECIFIED && n.GetInfo().GetRole() != r.Role
 	})
 	return &metasrvpb.ListNodesResponse{Header: m.header(), Nodes: nodes}, nil
@@ -294,7 +298,7 @@ func (m *fakeMember) GetNode(_ context.Context, r *metasrvpb.GetNodeRequest) (*m
 	if err := m.refuse(r.Header); err != nil {
 		return nil, err
 	}
-	for _, n := range fakeNodes() {
+	for _, n := range m.cluster.nodes() {
 		if n.Peer.Id == r.NodeId {
 			return &metasrvpb.GetNodeResponse{Header: m.header(), Node: n}, nil
 		}

@@ -33,6 +33,36 @@ func fakeNodes() []*metasrvpb.Node {
 	}
 }
 
+// nodes returns fakeNodes. In the state "distant", the first node has round trips.
+func (c *fakeCluster) nodes() []*metasrvpb.Node {
+	nodes := fakeNodes()
+	if c.state == "distant" {
+		nodes[0].RoundTripUs = 2400
+		nodes[0].PeerRoundTrips = []*metasrvpb.PeerRoundTrip{
+			{NodeId: 2, RoundTripUs: 30_000}, {NodeId: 3, RoundTripUs: 200, Zone: "a"}, {NodeId: 4, RoundTripUs: 81_000, Zone: "b"},
+		}
+	}
+	return nodes
+}
+
+// addLinks gives links to the members m1 and m2.
+func addLinks(m *metasrvpb.Member) {
+	switch m.Id {
+	case "m1":
+		m.MajorityRoundTripUs = 1200
+		m.Links = []*metasrvpb.MemberLink{
+			{MemberId: "m2", RoundTripUs: 1200, State: metasrvpb.MemberLink_STATE_UP},
+			{MemberId: "m3", RoundTripUs: 98_000, State: metasrvpb.MemberLink_STATE_LOSSY},
+		}
+	case "m2":
+		m.MajorityRoundTripUs = 1300
+		m.Links = []*metasrvpb.MemberLink{
+			{MemberId: "m1", RoundTripUs: 1300, State: metasrvpb.MemberLink_STATE_UP},
+			{MemberId: "m3", State: metasrvpb.MemberLink_STATE_DOWN},
+		}
+	}
+}
+
 func stringBound(s string) *metasrvpb.RangeBound {
 	return &metasrvpb.RangeBound{Values: []*metasrvpb.Value{{Kind: &metasrvpb.Value_StringValue{StringValue: s}}}}
 }

@@ -122,7 +122,7 @@ func (h *health) report(pings bool) *metasrvpb.HealthReport {
 	defer h.mu.Unlock()
 	h.checkTickDelay()
 	report := &metasrvpb.HealthReport{
-		Pings: pings, UnreachablePeers: h.pings.Unreachable(),
+		Pings: pings, UnreachablePeers: h.pings.Unreachable(), RoundTrips: h.pings.RoundTrips(),
 		Overloaded: time.Since(h.lateAt) < overloadMemory, IdleMs: uint64(time.Since(h.requestedAt).Milliseconds()),
 	}
 	if !h.probingSince.IsZero() && time.Since(h.probingSince) >= storeFailureTime {

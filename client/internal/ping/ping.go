@@ -1,4 +1,5 @@
-// Package ping finds out which datanodes a process can't reach, for its reports to metasrv.
+// Package ping finds out which datanodes a process can't reach, and how far the others are, for
+// its reports to metasrv.
 package ping
 
 import (
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/client/internal/transfer"
+	"github.com/metasrv/metasrv/internal/roundtrip"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -39,7 +41,8 @@ type node struct {
 	// zero.
 	silentSince time.Time
 	// meter follows the ping, which may queue behind large requests.
-	meter transfer.Meter
+	meter     transfer.Meter
+	roundTrip roundtrip.Filter
 }
 
 // Watch has a datanode pinged for the next seconds.
@@ -84,9 +87,24 @@ func (m *Monitor) record(n *node, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	n.waiting = false
-	if err == nil {
-		n.silentSince = time.Time{}
+	if err != nil {
+		n.roundTrip = roundtrip.Filter{}
+		return
 	}
+	n.silentSince = time.Time{}
+	n.roundTrip.Add(time.Since(n.sentAt))
+}
+
+// RoundTrips returns the round trips to the watched datanodes that respond.
+func (m *Monitor) RoundTrips() (peers []*metasrvpb.PeerRoundTrip) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for id, n := range m.nodes {
+		if us := n.roundTrip.Micros(); us > 0 {
+			peers = append(peers, &metasrvpb.PeerRoundTrip{NodeId: id, RoundTripUs: us})
+		}
+	}
+	return peers
 }
 
 // Unreachable returns the watched datanodes that don't respond.

@@ -81,6 +81,7 @@ func (t *Table) RecordBeat(now time.Time, s *Stream, lease LeaseKind, req *metas
 	b.Group = ns.Group.RecordReport(req)
 	ns.Reports.RecordCapacity(req)
 	ns.Reports.RecordProgram(s.ID, req)
+	ns.RoundTrips = roundTripsOf(s.ID, req)
 	// GreptimeDB-protocol nodes always send full reports.
 	full := req.GetFullReport() || s.Legacy
 	// A stream may begin without stats, even if the list is known. A later report covers that time.

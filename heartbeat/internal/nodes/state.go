@@ -31,6 +31,7 @@ type State struct {
 	StoppingSince time.Time
 	// LacksHashes is true if the last heartbeat had no HashReport.
 	LacksHashes bool
+	RoundTrips  RoundTrips
 	// mayWriteLeaseFree is true if the node's logs may have grown since its last report, although
 	// its leases have ended. See LEASE_FREE.md.
 	mayWriteLeaseFree bool

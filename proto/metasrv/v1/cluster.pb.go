@@ -1417,8 +1417,13 @@ type Node struct {
 	CcusPerSecond float64 `protobuf:"fixed64,35,opt,name=ccus_per_second,json=ccusPerSecond,proto3" json:"ccus_per_second,omitempty"`
 	// Abilities that the node lacks, although tables with replicas on it require them.
 	MissingAbilities []Ability `protobuf:"varint,36,rep,packed,name=missing_abilities,json=missingAbilities,proto3,enum=metasrv.v1.Ability" json:"missing_abilities,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The network's round trip to the metasrv leader, in microseconds. 0 if the node is not live, or
+	// doesn't report it.
+	RoundTripUs uint64 `protobuf:"varint,40,opt,name=round_trip_us,json=roundTripUs,proto3" json:"round_trip_us,omitempty"`
+	// The round trips to the few datanodes that a live datanode pings, sorted by id.
+	PeerRoundTrips []*PeerRoundTrip `protobuf:"bytes,41,rep,name=peer_round_trips,json=peerRoundTrips,proto3" json:"peer_round_trips,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Node) Reset() {
@@ -1629,6 +1634,20 @@ func (x *Node) GetCcusPerSecond() float64 {
 func (x *Node) GetMissingAbilities() []Ability {
 	if x != nil {
 		return x.MissingAbilities
+	}
+	return nil
+}
+
+func (x *Node) GetRoundTripUs() uint64 {
+	if x != nil {
+		return x.RoundTripUs
+	}
+	return 0
+}
+
+func (x *Node) GetPeerRoundTrips() []*PeerRoundTrip {
+	if x != nil {
+		return x.PeerRoundTrips
 	}
 	return nil
 }
@@ -5109,7 +5128,7 @@ var File_metasrv_v1_cluster_proto protoreflect.FileDescriptor
 const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x18metasrv/v1/cluster.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/backup.proto\x1a\x17metasrv/v1/cohort.proto\x1a\x16metasrv/v1/event.proto\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x15metasrv/v1/load.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x1ametasrv/v1/procedure.proto\x1a\x19metasrv/v1/recovery.proto\x1a\x15metasrv/v1/stop.proto\x1a\x16metasrv/v1/table.proto\x1a\x1cmetasrv/v1/table_stats.proto\x1a\x1dmetasrv/v1/verification.proto\"B\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/backup.proto\x1a\x17metasrv/v1/cohort.proto\x1a\x16metasrv/v1/event.proto\x1a\x17metasrv/v1/header.proto\x1a\x1emetasrv/v1/health_report.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x15metasrv/v1/load.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x1ametasrv/v1/procedure.proto\x1a\x19metasrv/v1/recovery.proto\x1a\x15metasrv/v1/stop.proto\x1a\x16metasrv/v1/table.proto\x1a\x1cmetasrv/v1/table_stats.proto\x1a\x1dmetasrv/v1/verification.proto\"B\n" +
 	"\rStatusRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xe8\b\n" +
 	"\x0eStatusResponse\x122\n" +
@@ -5207,7 +5226,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x13ListMembersResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12,\n" +
 	"\amembers\x18\x02 \x03(\v2\x12.metasrv.v1.MemberR\amembers\x12/\n" +
-	"\x13configuration_index\x18\x14 \x01(\x04R\x12configurationIndex\"\xd1\b\n" +
+	"\x13configuration_index\x18\x14 \x01(\x04R\x12configurationIndex\"\xba\t\n" +
 	"\x04Node\x12$\n" +
 	"\x04peer\x18\x01 \x01(\v2\x10.metasrv.v1.PeerR\x04peer\x12(\n" +
 	"\x04info\x18\x02 \x01(\v2\x14.metasrv.v1.NodeInfoR\x04info\x12 \n" +
@@ -5234,7 +5253,9 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x18reserved_rcus_per_second\x18! \x01(\x04R\x15reservedRcusPerSecond\x127\n" +
 	"\x18reserved_wcus_per_second\x18\" \x01(\x04R\x15reservedWcusPerSecond\x12&\n" +
 	"\x0fccus_per_second\x18# \x01(\x01R\rccusPerSecond\x12@\n" +
-	"\x11missing_abilities\x18$ \x03(\x0e2\x13.metasrv.v1.AbilityR\x10missingAbilities\"\xa4\x01\n" +
+	"\x11missing_abilities\x18$ \x03(\x0e2\x13.metasrv.v1.AbilityR\x10missingAbilities\x12\"\n" +
+	"\rround_trip_us\x18( \x01(\x04R\vroundTripUs\x12C\n" +
+	"\x10peer_round_trips\x18) \x03(\v2\x19.metasrv.v1.PeerRoundTripR\x0epeerRoundTrips\"\xa4\x01\n" +
 	"\x10ListNodesRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12(\n" +
 	"\x04role\x18\x02 \x01(\x0e2\x14.metasrv.v1.NodeRoleR\x04role\x12\x14\n" +
@@ -5683,55 +5704,56 @@ var file_metasrv_v1_cluster_proto_goTypes = []any{
 	(*NodeStat)(nil),                   // 65: metasrv.v1.NodeStat
 	(*ReplicaStat)(nil),                // 66: metasrv.v1.ReplicaStat
 	(Ability)(0),                       // 67: metasrv.v1.Ability
-	(NodeRole)(0),                      // 68: metasrv.v1.NodeRole
-	(ReplicaRole)(0),                   // 69: metasrv.v1.ReplicaRole
-	(*RegionStat)(nil),                 // 70: metasrv.v1.RegionStat
-	(*TableName)(nil),                  // 71: metasrv.v1.TableName
-	(TableState)(0),                    // 72: metasrv.v1.TableState
-	(*Procedure)(nil),                  // 73: metasrv.v1.Procedure
-	(*GroupStatus)(nil),                // 74: metasrv.v1.GroupStatus
-	(*StartProcedureRequest)(nil),      // 75: metasrv.v1.StartProcedureRequest
-	(*TruncateTableRequest)(nil),       // 76: metasrv.v1.TruncateTableRequest
-	(*ConfirmTruncationRequest)(nil),   // 77: metasrv.v1.ConfirmTruncationRequest
-	(*ListEventsRequest)(nil),          // 78: metasrv.v1.ListEventsRequest
-	(*ListProceduresRequest)(nil),      // 79: metasrv.v1.ListProceduresRequest
-	(*GetProcedureRequest)(nil),        // 80: metasrv.v1.GetProcedureRequest
-	(*CancelProcedureRequest)(nil),     // 81: metasrv.v1.CancelProcedureRequest
-	(*RecoverRegionsRequest)(nil),      // 82: metasrv.v1.RecoverRegionsRequest
-	(*VerifyRegionsRequest)(nil),       // 83: metasrv.v1.VerifyRegionsRequest
-	(*CheckVerificationRequest)(nil),   // 84: metasrv.v1.CheckVerificationRequest
-	(*CheckStopRequest)(nil),           // 85: metasrv.v1.CheckStopRequest
-	(*ReserveStopRequest)(nil),         // 86: metasrv.v1.ReserveStopRequest
-	(*ReleaseStopRequest)(nil),         // 87: metasrv.v1.ReleaseStopRequest
-	(*UndrainNodeRequest)(nil),         // 88: metasrv.v1.UndrainNodeRequest
-	(*GetDataVersionsRequest)(nil),     // 89: metasrv.v1.GetDataVersionsRequest
-	(*HoldDataVersionRequest)(nil),     // 90: metasrv.v1.HoldDataVersionRequest
-	(*ReleaseDataVersionRequest)(nil),  // 91: metasrv.v1.ReleaseDataVersionRequest
-	(*GetTableStatsRequest)(nil),       // 92: metasrv.v1.GetTableStatsRequest
-	(*GetBackupStatusRequest)(nil),     // 93: metasrv.v1.GetBackupStatusRequest
-	(*GetTopLoadRequest)(nil),          // 94: metasrv.v1.GetTopLoadRequest
-	(*GetHeatMapRequest)(nil),          // 95: metasrv.v1.GetHeatMapRequest
-	(*StartProcedureResponse)(nil),     // 96: metasrv.v1.StartProcedureResponse
-	(*TruncateTableResponse)(nil),      // 97: metasrv.v1.TruncateTableResponse
-	(*ConfirmTruncationResponse)(nil),  // 98: metasrv.v1.ConfirmTruncationResponse
-	(*ListEventsResponse)(nil),         // 99: metasrv.v1.ListEventsResponse
-	(*ListProceduresResponse)(nil),     // 100: metasrv.v1.ListProceduresResponse
-	(*GetProcedureResponse)(nil),       // 101: metasrv.v1.GetProcedureResponse
-	(*CancelProcedureResponse)(nil),    // 102: metasrv.v1.CancelProcedureResponse
-	(*RecoverRegionsResponse)(nil),     // 103: metasrv.v1.RecoverRegionsResponse
-	(*VerifyRegionsResponse)(nil),      // 104: metasrv.v1.VerifyRegionsResponse
-	(*CheckVerificationResponse)(nil),  // 105: metasrv.v1.CheckVerificationResponse
-	(*CheckStopResponse)(nil),          // 106: metasrv.v1.CheckStopResponse
-	(*ReserveStopResponse)(nil),        // 107: metasrv.v1.ReserveStopResponse
-	(*ReleaseStopResponse)(nil),        // 108: metasrv.v1.ReleaseStopResponse
-	(*UndrainNodeResponse)(nil),        // 109: metasrv.v1.UndrainNodeResponse
-	(*GetDataVersionsResponse)(nil),    // 110: metasrv.v1.GetDataVersionsResponse
-	(*HoldDataVersionResponse)(nil),    // 111: metasrv.v1.HoldDataVersionResponse
-	(*ReleaseDataVersionResponse)(nil), // 112: metasrv.v1.ReleaseDataVersionResponse
-	(*GetTableStatsResponse)(nil),      // 113: metasrv.v1.GetTableStatsResponse
-	(*GetBackupStatusResponse)(nil),    // 114: metasrv.v1.GetBackupStatusResponse
-	(*GetTopLoadResponse)(nil),         // 115: metasrv.v1.GetTopLoadResponse
-	(*GetHeatMapResponse)(nil),         // 116: metasrv.v1.GetHeatMapResponse
+	(*PeerRoundTrip)(nil),              // 68: metasrv.v1.PeerRoundTrip
+	(NodeRole)(0),                      // 69: metasrv.v1.NodeRole
+	(ReplicaRole)(0),                   // 70: metasrv.v1.ReplicaRole
+	(*RegionStat)(nil),                 // 71: metasrv.v1.RegionStat
+	(*TableName)(nil),                  // 72: metasrv.v1.TableName
+	(TableState)(0),                    // 73: metasrv.v1.TableState
+	(*Procedure)(nil),                  // 74: metasrv.v1.Procedure
+	(*GroupStatus)(nil),                // 75: metasrv.v1.GroupStatus
+	(*StartProcedureRequest)(nil),      // 76: metasrv.v1.StartProcedureRequest
+	(*TruncateTableRequest)(nil),       // 77: metasrv.v1.TruncateTableRequest
+	(*ConfirmTruncationRequest)(nil),   // 78: metasrv.v1.ConfirmTruncationRequest
+	(*ListEventsRequest)(nil),          // 79: metasrv.v1.ListEventsRequest
+	(*ListProceduresRequest)(nil),      // 80: metasrv.v1.ListProceduresRequest
+	(*GetProcedureRequest)(nil),        // 81: metasrv.v1.GetProcedureRequest
+	(*CancelProcedureRequest)(nil),     // 82: metasrv.v1.CancelProcedureRequest
+	(*RecoverRegionsRequest)(nil),      // 83: metasrv.v1.RecoverRegionsRequest
+	(*VerifyRegionsRequest)(nil),       // 84: metasrv.v1.VerifyRegionsRequest
+	(*CheckVerificationRequest)(nil),   // 85: metasrv.v1.CheckVerificationRequest
+	(*CheckStopRequest)(nil),           // 86: metasrv.v1.CheckStopRequest
+	(*ReserveStopRequest)(nil),         // 87: metasrv.v1.ReserveStopRequest
+	(*ReleaseStopRequest)(nil),         // 88: metasrv.v1.ReleaseStopRequest
+	(*UndrainNodeRequest)(nil),         // 89: metasrv.v1.UndrainNodeRequest
+	(*GetDataVersionsRequest)(nil),     // 90: metasrv.v1.GetDataVersionsRequest
+	(*HoldDataVersionRequest)(nil),     // 91: metasrv.v1.HoldDataVersionRequest
+	(*ReleaseDataVersionRequest)(nil),  // 92: metasrv.v1.ReleaseDataVersionRequest
+	(*GetTableStatsRequest)(nil),       // 93: metasrv.v1.GetTableStatsRequest
+	(*GetBackupStatusRequest)(nil),     // 94: metasrv.v1.GetBackupStatusRequest
+	(*GetTopLoadRequest)(nil),          // 95: metasrv.v1.GetTopLoadRequest
+	(*GetHeatMapRequest)(nil),          // 96: metasrv.v1.GetHeatMapRequest
+	(*StartProcedureResponse)(nil),     // 97: metasrv.v1.StartProcedureResponse
+	(*TruncateTableResponse)(nil),      // 98: metasrv.v1.TruncateTableResponse
+	(*ConfirmTruncationResponse)(nil),  // 99: metasrv.v1.ConfirmTruncationResponse
+	(*ListEventsResponse)(nil),         // 100: metasrv.v1.ListEventsResponse
+	(*ListProceduresResponse)(nil),     // 101: metasrv.v1.ListProceduresResponse
+	(*GetProcedureResponse)(nil),       // 102: metasrv.v1.GetProcedureResponse
+	(*CancelProcedureResponse)(nil),    // 103: metasrv.v1.CancelProcedureResponse
+	(*RecoverRegionsResponse)(nil),     // 104: metasrv.v1.RecoverRegionsResponse
+	(*VerifyRegionsResponse)(nil),      // 105: metasrv.v1.VerifyRegionsResponse
+	(*CheckVerificationResponse)(nil),  // 106: metasrv.v1.CheckVerificationResponse
+	(*CheckStopResponse)(nil),          // 107: metasrv.v1.CheckStopResponse
+	(*ReserveStopResponse)(nil),        // 108: metasrv.v1.ReserveStopResponse
+	(*ReleaseStopResponse)(nil),        // 109: metasrv.v1.ReleaseStopResponse
+	(*UndrainNodeResponse)(nil),        // 110: metasrv.v1.UndrainNodeResponse
+	(*GetDataVersionsResponse)(nil),    // 111: metasrv.v1.GetDataVersionsResponse
+	(*HoldDataVersionResponse)(nil),    // 112: metasrv.v1.HoldDataVersionResponse
+	(*ReleaseDataVersionResponse)(nil), // 113: metasrv.v1.ReleaseDataVersionResponse
+	(*GetTableStatsResponse)(nil),      // 114: metasrv.v1.GetTableStatsResponse
+	(*GetBackupStatusResponse)(nil),    // 115: metasrv.v1.GetBackupStatusResponse
+	(*GetTopLoadResponse)(nil),         // 116: metasrv.v1.GetTopLoadResponse
+	(*GetHeatMapResponse)(nil),         // 117: metasrv.v1.GetHeatMapResponse
 }
 var file_metasrv_v1_cluster_proto_depIdxs = []int32{
 	60,  // 0: metasrv.v1.StatusRequest.header:type_name -> metasrv.v1.RequestHeader
@@ -5760,163 +5782,164 @@ var file_metasrv_v1_cluster_proto_depIdxs = []int32{
 	2,   // 23: metasrv.v1.Node.drain:type_name -> metasrv.v1.NodeDrain
 	66,  // 24: metasrv.v1.Node.replica_stats:type_name -> metasrv.v1.ReplicaStat
 	67,  // 25: metasrv.v1.Node.missing_abilities:type_name -> metasrv.v1.Ability
-	60,  // 26: metasrv.v1.ListNodesRequest.header:type_name -> metasrv.v1.RequestHeader
-	68,  // 27: metasrv.v1.ListNodesRequest.role:type_name -> metasrv.v1.NodeRole
-	61,  // 28: metasrv.v1.ListNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
-	15,  // 29: metasrv.v1.ListNodesResponse.nodes:type_name -> metasrv.v1.Node
-	60,  // 30: metasrv.v1.GetNodeRequest.header:type_name -> metasrv.v1.RequestHeader
-	61,  // 31: metasrv.v1.GetNodeResponse.header:type_name -> metasrv.v1.ResponseHeader
-	15,  // 32: metasrv.v1.GetNodeResponse.node:type_name -> metasrv.v1.Node
-	63,  // 33: metasrv.v1.Replica.peer:type_name -> metasrv.v1.Peer
-	69,  // 34: metasrv.v1.Replica.role:type_name -> metasrv.v1.ReplicaRole
-	70,  // 35: metasrv.v1.Replica.stat:type_name -> metasrv.v1.RegionStat
-	71,  // 36: metasrv.v1.RegionInfo.table_name:type_name -> metasrv.v1.TableName
-	72,  // 37: metasrv.v1.RegionInfo.table_state:type_name -> metasrv.v1.TableState
-	20,  // 38: metasrv.v1.RegionInfo.replicas:type_name -> metasrv.v1.Replica
-	60,  // 39: metasrv.v1.ListRegionsRequest.header:type_name -> metasrv.v1.RequestHeader
-	71,  // 40: metasrv.v1.ListRegionsRequest.table_name:type_name -> metasrv.v1.TableName
-	61,  // 41: metasrv.v1.ListRegionsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	21,  // 42: metasrv.v1.ListRegionsResponse.regions:type_name -> metasrv.v1.RegionInfo
-	60,  // 43: metasrv.v1.GetRegionRequest.header:type_name -> metasrv.v1.RequestHeader
-	61,  // 44: metasrv.v1.GetRegionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	21,  // 45: metasrv.v1.GetRegionResponse.region:type_name -> metasrv.v1.RegionInfo
-	73,  // 46: metasrv.v1.GetRegionResponse.procedure:type_name -> metasrv.v1.Procedure
-	60,  // 47: metasrv.v1.StatsRequest.header:type_name -> metasrv.v1.RequestHeader
-	61,  // 48: metasrv.v1.StatsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	30,  // 49: metasrv.v1.StatsResponse.lost_remedy:type_name -> metasrv.v1.RegionRemedy
-	30,  // 50: metasrv.v1.StatsResponse.unserved_remedy:type_name -> metasrv.v1.RegionRemedy
-	30,  // 51: metasrv.v1.StatsResponse.short_remedy:type_name -> metasrv.v1.RegionRemedy
-	30,  // 52: metasrv.v1.StatsResponse.read_only_remedy:type_name -> metasrv.v1.RegionRemedy
-	29,  // 53: metasrv.v1.StatsResponse.repair:type_name -> metasrv.v1.RepairProgress
-	7,   // 54: metasrv.v1.StatsResponse.causes:type_name -> metasrv.v1.Problem
-	28,  // 55: metasrv.v1.StatsResponse.silent_zones:type_name -> metasrv.v1.SilentZone
-	3,   // 56: metasrv.v1.RegionRemedy.step:type_name -> metasrv.v1.RegionStep
-	31,  // 57: metasrv.v1.RegionRemedy.nodes:type_name -> metasrv.v1.NameSample
-	31,  // 58: metasrv.v1.RegionRemedy.tables:type_name -> metasrv.v1.NameSample
-	60,  // 59: metasrv.v1.OpenSessionRequest.header:type_name -> metasrv.v1.RequestHeader
-	61,  // 60: metasrv.v1.OpenSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	60,  // 61: metasrv.v1.CloseSessionRequest.header:type_name -> metasrv.v1.RequestHeader
-	61,  // 62: metasrv.v1.CloseSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	60,  // 63: metasrv.v1.WatchNodesRequest.header:type_name -> metasrv.v1.RequestHeader
-	68,  // 64: metasrv.v1.WatchNodesRequest.role:type_name -> metasrv.v1.NodeRole
-	61,  // 65: metasrv.v1.WatchNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
-	38,  // 66: metasrv.v1.WatchNodesResponse.events:type_name -> metasrv.v1.NodeEvent
-	15,  // 67: metasrv.v1.NodeEvent.registered:type_name -> metasrv.v1.Node
-	15,  // 68: metasrv.v1.NodeEvent.removed:type_name -> metasrv.v1.Node
-	40,  // 69: metasrv.v1.ClusterConfig.maintenance:type_name -> metasrv.v1.MaintenanceMode
-	60,  // 70: metasrv.v1.GetConfigRequest.header:type_name -> metasrv.v1.RequestHeader
-	61,  // 71: metasrv.v1.GetConfigResponse.header:type_name -> metasrv.v1.ResponseHeader
-	39,  // 72: metasrv.v1.GetConfigResponse.config:type_name -> metasrv.v1.ClusterConfig
-	43,  // 73: metasrv.v1.GetConfigResponse.failover:type_name -> metasrv.v1.FailoverStatus
-	60,  // 74: metasrv.v1.ConfigureRequest.header:type_name -> metasrv.v1.RequestHeader
-	40,  // 75: metasrv.v1.ConfigureRequest.begin_maintenance:type_name -> metasrv.v1.MaintenanceMode
-	45,  // 76: metasrv.v1.ConfigureRequest.end_maintenance:type_name -> metasrv.v1.EndMaintenance
-	61,  // 77: metasrv.v1.ConfigureResponse.header:type_name -> metasrv.v1.ResponseHeader
-	39,  // 78: metasrv.v1.ConfigureResponse.config:type_name -> metasrv.v1.ClusterConfig
-	60,  // 79: metasrv.v1.ListGroupsRequest.header:type_name -> metasrv.v1.RequestHeader
-	61,  // 80: metasrv.v1.ListGroupsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	49,  // 81: metasrv.v1.ListGroupsResponse.groups:type_name -> metasrv.v1.GroupInfo
-	74,  // 82: metasrv.v1.GroupInfo.status:type_name -> metasrv.v1.GroupStatus
-	63,  // 83: metasrv.v1.GroupInfo.successor:type_name -> metasrv.v1.Peer
-	60,  // 84: metasrv.v1.ElectGroupWriterRequest.header:type_name -> metasrv.v1.RequestHeader
-	61,  // 85: metasrv.v1.ElectGroupWriterResponse.header:type_name -> metasrv.v1.ResponseHeader
-	49,  // 86: metasrv.v1.ElectGroupWriterResponse.group:type_name -> metasrv.v1.GroupInfo
-	60,  // 87: metasrv.v1.GetLoadRequest.header:type_name -> metasrv.v1.RequestHeader
-	71,  // 88: metasrv.v1.GetLoadRequest.table_name:type_name -> metasrv.v1.TableName
-	61,  // 89: metasrv.v1.GetLoadResponse.header:type_name -> metasrv.v1.ResponseHeader
-	55,  // 90: metasrv.v1.GetLoadResponse.minutes:type_name -> metasrv.v1.LoadInterval
-	55,  // 91: metasrv.v1.GetLoadResponse.hours:type_name -> metasrv.v1.LoadInterval
-	55,  // 92: metasrv.v1.GetLoadResponse.samples:type_name -> metasrv.v1.LoadInterval
-	54,  // 93: metasrv.v1.GetLoadResponse.present:type_name -> metasrv.v1.LoadRate
-	56,  // 94: metasrv.v1.GetLoadResponse.forecasts:type_name -> metasrv.v1.LoadForecast
-	55,  // 95: metasrv.v1.GetLoadResponse.intervals:type_name -> metasrv.v1.LoadInterval
-	54,  // 96: metasrv.v1.LoadInterval.mean:type_name -> metasrv.v1.LoadRate
-	54,  // 97: metasrv.v1.LoadInterval.peak:type_name -> metasrv.v1.LoadRate
-	54,  // 98: metasrv.v1.LoadForecast.load:type_name -> metasrv.v1.LoadRate
-	60,  // 99: metasrv.v1.ListLoadsRequest.header:type_name -> metasrv.v1.RequestHeader
-	61,  // 100: metasrv.v1.ListLoadsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	59,  // 101: metasrv.v1.ListLoadsResponse.regions:type_name -> metasrv.v1.RegionLoads
-	4,   // 102: metasrv.v1.Cluster.Status:input_type -> metasrv.v1.StatusRequest
-	13,  // 103: metasrv.v1.Cluster.ListMembers:input_type -> metasrv.v1.ListMembersRequest
-	16,  // 104: metasrv.v1.Cluster.ListNodes:input_type -> metasrv.v1.ListNodesRequest
-	18,  // 105: metasrv.v1.Cluster.GetNode:input_type -> metasrv.v1.GetNodeRequest
-	22,  // 106: metasrv.v1.Cluster.ListRegions:input_type -> metasrv.v1.ListRegionsRequest
-	26,  // 107: metasrv.v1.Cluster.Stats:input_type -> metasrv.v1.StatsRequest
-	32,  // 108: metasrv.v1.Cluster.OpenSession:input_type -> metasrv.v1.OpenSessionRequest
-	34,  // 109: metasrv.v1.Cluster.CloseSession:input_type -> metasrv.v1.CloseSessionRequest
-	36,  // 110: metasrv.v1.Cluster.WatchNodes:input_type -> metasrv.v1.WatchNodesRequest
-	24,  // 111: metasrv.v1.Cluster.GetRegion:input_type -> metasrv.v1.GetRegionRequest
-	75,  // 112: metasrv.v1.Cluster.StartProcedure:input_type -> metasrv.v1.StartProcedureRequest
-	76,  // 113: metasrv.v1.Cluster.TruncateTable:input_type -> metasrv.v1.TruncateTableRequest
-	77,  // 114: metasrv.v1.Cluster.ConfirmTruncation:input_type -> metasrv.v1.ConfirmTruncationRequest
-	78,  // 115: metasrv.v1.Cluster.ListEvents:input_type -> metasrv.v1.ListEventsRequest
-	79,  // 116: metasrv.v1.Cluster.ListProcedures:input_type -> metasrv.v1.ListProceduresRequest
-	80,  // 117: metasrv.v1.Cluster.GetProcedure:input_type -> metasrv.v1.GetProcedureRequest
-	81,  // 118: metasrv.v1.Cluster.CancelProcedure:input_type -> metasrv.v1.CancelProcedureRequest
-	82,  // 119: metasrv.v1.Cluster.RecoverRegions:input_type -> metasrv.v1.RecoverRegionsRequest
-	83,  // 120: metasrv.v1.Cluster.VerifyRegions:input_type -> metasrv.v1.VerifyRegionsRequest
-	84,  // 121: metasrv.v1.Cluster.CheckVerification:input_type -> metasrv.v1.CheckVerificationRequest
-	85,  // 122: metasrv.v1.Cluster.CheckStop:input_type -> metasrv.v1.CheckStopRequest
-	86,  // 123: metasrv.v1.Cluster.ReserveStop:input_type -> metasrv.v1.ReserveStopRequest
-	87,  // 124: metasrv.v1.Cluster.ReleaseStop:input_type -> metasrv.v1.ReleaseStopRequest
-	88,  // 125: metasrv.v1.Cluster.UndrainNode:input_type -> metasrv.v1.UndrainNodeRequest
-	89,  // 126: metasrv.v1.Cluster.GetDataVersions:input_type -> metasrv.v1.GetDataVersionsRequest
-	90,  // 127: metasrv.v1.Cluster.HoldDataVersion:input_type -> metasrv.v1.HoldDataVersionRequest
-	91,  // 128: metasrv.v1.Cluster.ReleaseDataVersion:input_type -> metasrv.v1.ReleaseDataVersionRequest
-	41,  // 129: metasrv.v1.Cluster.GetConfig:input_type -> metasrv.v1.GetConfigRequest
-	44,  // 130: metasrv.v1.Cluster.Configure:input_type -> metasrv.v1.ConfigureRequest
-	47,  // 131: metasrv.v1.Cluster.ListGroups:input_type -> metasrv.v1.ListGroupsRequest
-	50,  // 132: metasrv.v1.Cluster.ElectGroupWriter:input_type -> metasrv.v1.ElectGroupWriterRequest
-	52,  // 133: metasrv.v1.Cluster.GetLoad:input_type -> metasrv.v1.GetLoadRequest
-	57,  // 134: metasrv.v1.Cluster.ListLoads:input_type -> metasrv.v1.ListLoadsRequest
-	11,  // 135: metasrv.v1.Cluster.GetHealth:input_type -> metasrv.v1.GetHealthRequest
-	92,  // 136: metasrv.v1.Cluster.GetTableStats:input_type -> metasrv.v1.GetTableStatsRequest
-	93,  // 137: metasrv.v1.Cluster.GetBackupStatus:input_type -> metasrv.v1.GetBackupStatusRequest
-	94,  // 138: metasrv.v1.Cluster.GetTopLoad:input_type -> metasrv.v1.GetTopLoadRequest
-	95,  // 139: metasrv.v1.Cluster.GetHeatMap:input_type -> metasrv.v1.GetHeatMapRequest
-	5,   // 140: metasrv.v1.Cluster.Status:output_type -> metasrv.v1.StatusResponse
-	14,  // 141: metasrv.v1.Cluster.ListMembers:output_type -> metasrv.v1.ListMembersResponse
-	17,  // 142: metasrv.v1.Cluster.ListNodes:output_type -> metasrv.v1.ListNodesResponse
-	19,  // 143: metasrv.v1.Cluster.GetNode:output_type -> metasrv.v1.GetNodeResponse
-	23,  // 144: metasrv.v1.Cluster.ListRegions:output_type -> metasrv.v1.ListRegionsResponse
-	27,  // 145: metasrv.v1.Cluster.Stats:output_type -> metasrv.v1.StatsResponse
-	33,  // 146: metasrv.v1.Cluster.OpenSession:output_type -> metasrv.v1.OpenSessionResponse
-	35,  // 147: metasrv.v1.Cluster.CloseSession:output_type -> metasrv.v1.CloseSessionResponse
-	37,  // 148: metasrv.v1.Cluster.WatchNodes:output_type -> metasrv.v1.WatchNodesResponse
-	25,  // 149: metasrv.v1.Cluster.GetRegion:output_type -> metasrv.v1.GetRegionResponse
-	96,  // 150: metasrv.v1.Cluster.StartProcedure:output_type -> metasrv.v1.StartProcedureResponse
-	97,  // 151: metasrv.v1.Cluster.TruncateTable:output_type -> metasrv.v1.TruncateTableResponse
-	98,  // 152: metasrv.v1.Cluster.ConfirmTruncation:output_type -> metasrv.v1.ConfirmTruncationResponse
-	99,  // 153: metasrv.v1.Cluster.ListEvents:output_type -> metasrv.v1.ListEventsResponse
-	100, // 154: metasrv.v1.Cluster.ListProcedures:output_type -> metasrv.v1.ListProceduresResponse
-	101, // 155: metasrv.v1.Cluster.GetProcedure:output_type -> metasrv.v1.GetProcedureResponse
-	102, // 156: metasrv.v1.Cluster.CancelProcedure:output_type -> metasrv.v1.CancelProcedureResponse
-	103, // 157: metasrv.v1.Cluster.RecoverRegions:output_type -> metasrv.v1.RecoverRegionsResponse
-	104, // 158: metasrv.v1.Cluster.VerifyRegions:output_type -> metasrv.v1.VerifyRegionsResponse
-	105, // 159: metasrv.v1.Cluster.CheckVerification:output_type -> metasrv.v1.CheckVerificationResponse
-	106, // 160: metasrv.v1.Cluster.CheckStop:output_type -> metasrv.v1.CheckStopResponse
-	107, // 161: metasrv.v1.Cluster.ReserveStop:output_type -> metasrv.v1.ReserveStopResponse
-	108, // 162: metasrv.v1.Cluster.ReleaseStop:output_type -> metasrv.v1.ReleaseStopResponse
-	109, // 163: metasrv.v1.Cluster.UndrainNode:output_type -> metasrv.v1.UndrainNodeResponse
-	110, // 164: metasrv.v1.Cluster.GetDataVersions:output_type -> metasrv.v1.GetDataVersionsResponse
-	111, // 165: metasrv.v1.Cluster.HoldDataVersion:output_type -> metasrv.v1.HoldDataVersionResponse
-	112, // 166: metasrv.v1.Cluster.ReleaseDataVersion:output_type -> metasrv.v1.ReleaseDataVersionResponse
-	42,  // 167: metasrv.v1.Cluster.GetConfig:output_type -> metasrv.v1.GetConfigResponse
-	46,  // 168: metasrv.v1.Cluster.Configure:output_type -> metasrv.v1.ConfigureResponse
-	48,  // 169: metasrv.v1.Cluster.ListGroups:output_type -> metasrv.v1.ListGroupsResponse
-	51,  // 170: metasrv.v1.Cluster.ElectGroupWriter:output_type -> metasrv.v1.ElectGroupWriterResponse
-	53,  // 171: metasrv.v1.Cluster.GetLoad:output_type -> metasrv.v1.GetLoadResponse
-	58,  // 172: metasrv.v1.Cluster.ListLoads:output_type -> metasrv.v1.ListLoadsResponse
-	12,  // 173: metasrv.v1.Cluster.GetHealth:output_type -> metasrv.v1.GetHealthResponse
-	113, // 174: metasrv.v1.Cluster.GetTableStats:output_type -> metasrv.v1.GetTableStatsResponse
-	114, // 175: metasrv.v1.Cluster.GetBackupStatus:output_type -> metasrv.v1.GetBackupStatusResponse
-	115, // 176: metasrv.v1.Cluster.GetTopLoad:output_type -> metasrv.v1.GetTopLoadResponse
-	116, // 177: metasrv.v1.Cluster.GetHeatMap:output_type -> metasrv.v1.GetHeatMapResponse
-	140, // [140:178] is the sub-list for method output_type
-	102, // [102:140] is the sub-list for method input_type
-	102, // [102:102] is the sub-list for extension type_name
-	102, // [102:102] is the sub-list for extension extendee
-	0,   // [0:102] is the sub-list for field type_name
+	68,  // 26: metasrv.v1.Node.peer_round_trips:type_name -> metasrv.v1.PeerRoundTrip
+	60,  // 27: metasrv.v1.ListNodesRequest.header:type_name -> metasrv.v1.RequestHeader
+	69,  // 28: metasrv.v1.ListNodesRequest.role:type_name -> metasrv.v1.NodeRole
+	61,  // 29: metasrv.v1.ListNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
+	15,  // 30: metasrv.v1.ListNodesResponse.nodes:type_name -> metasrv.v1.Node
+	60,  // 31: metasrv.v1.GetNodeRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 32: metasrv.v1.GetNodeResponse.header:type_name -> metasrv.v1.ResponseHeader
+	15,  // 33: metasrv.v1.GetNodeResponse.node:type_name -> metasrv.v1.Node
+	63,  // 34: metasrv.v1.Replica.peer:type_name -> metasrv.v1.Peer
+	70,  // 35: metasrv.v1.Replica.role:type_name -> metasrv.v1.ReplicaRole
+	71,  // 36: metasrv.v1.Replica.stat:type_name -> metasrv.v1.RegionStat
+	72,  // 37: metasrv.v1.RegionInfo.table_name:type_name -> metasrv.v1.TableName
+	73,  // 38: metasrv.v1.RegionInfo.table_state:type_name -> metasrv.v1.TableState
+	20,  // 39: metasrv.v1.RegionInfo.replicas:type_name -> metasrv.v1.Replica
+	60,  // 40: metasrv.v1.ListRegionsRequest.header:type_name -> metasrv.v1.RequestHeader
+	72,  // 41: metasrv.v1.ListRegionsRequest.table_name:type_name -> metasrv.v1.TableName
+	61,  // 42: metasrv.v1.ListRegionsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	21,  // 43: metasrv.v1.ListRegionsResponse.regions:type_name -> metasrv.v1.RegionInfo
+	60,  // 44: metasrv.v1.GetRegionRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 45: metasrv.v1.GetRegionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	21,  // 46: metasrv.v1.GetRegionResponse.region:type_name -> metasrv.v1.RegionInfo
+	74,  // 47: metasrv.v1.GetRegionResponse.procedure:type_name -> metasrv.v1.Procedure
+	60,  // 48: metasrv.v1.StatsRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 49: metasrv.v1.StatsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	30,  // 50: metasrv.v1.StatsResponse.lost_remedy:type_name -> metasrv.v1.RegionRemedy
+	30,  // 51: metasrv.v1.StatsResponse.unserved_remedy:type_name -> metasrv.v1.RegionRemedy
+	30,  // 52: metasrv.v1.StatsResponse.short_remedy:type_name -> metasrv.v1.RegionRemedy
+	30,  // 53: metasrv.v1.StatsResponse.read_only_remedy:type_name -> metasrv.v1.RegionRemedy
+	29,  // 54: metasrv.v1.StatsResponse.repair:type_name -> metasrv.v1.RepairProgress
+	7,   // 55: metasrv.v1.StatsResponse.causes:type_name -> metasrv.v1.Problem
+	28,  // 56: metasrv.v1.StatsResponse.silent_zones:type_name -> metasrv.v1.SilentZone
+	3,   // 57: metasrv.v1.RegionRemedy.step:type_name -> metasrv.v1.RegionStep
+	31,  // 58: metasrv.v1.RegionRemedy.nodes:type_name -> metasrv.v1.NameSample
+	31,  // 59: metasrv.v1.RegionRemedy.tables:type_name -> metasrv.v1.NameSample
+	60,  // 60: metasrv.v1.OpenSessionRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 61: metasrv.v1.OpenSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	60,  // 62: metasrv.v1.CloseSessionRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 63: metasrv.v1.CloseSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	60,  // 64: metasrv.v1.WatchNodesRequest.header:type_name -> metasrv.v1.RequestHeader
+	69,  // 65: metasrv.v1.WatchNodesRequest.role:type_name -> metasrv.v1.NodeRole
+	61,  // 66: metasrv.v1.WatchNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
+	38,  // 67: metasrv.v1.WatchNodesResponse.events:type_name -> metasrv.v1.NodeEvent
+	15,  // 68: metasrv.v1.NodeEvent.registered:type_name -> metasrv.v1.Node
+	15,  // 69: metasrv.v1.NodeEvent.removed:type_name -> metasrv.v1.Node
+	40,  // 70: metasrv.v1.ClusterConfig.maintenance:type_name -> metasrv.v1.MaintenanceMode
+	60,  // 71: metasrv.v1.GetConfigRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 72: metasrv.v1.GetConfigResponse.header:type_name -> metasrv.v1.ResponseHeader
+	39,  // 73: metasrv.v1.GetConfigResponse.config:type_name -> metasrv.v1.ClusterConfig
+	43,  // 74: metasrv.v1.GetConfigResponse.failover:type_name -> metasrv.v1.FailoverStatus
+	60,  // 75: metasrv.v1.ConfigureRequest.header:type_name -> metasrv.v1.RequestHeader
+	40,  // 76: metasrv.v1.ConfigureRequest.begin_maintenance:type_name -> metasrv.v1.MaintenanceMode
+	45,  // 77: metasrv.v1.ConfigureRequest.end_maintenance:type_name -> metasrv.v1.EndMaintenance
+	61,  // 78: metasrv.v1.ConfigureResponse.header:type_name -> metasrv.v1.ResponseHeader
+	39,  // 79: metasrv.v1.ConfigureResponse.config:type_name -> metasrv.v1.ClusterConfig
+	60,  // 80: metasrv.v1.ListGroupsRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 81: metasrv.v1.ListGroupsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	49,  // 82: metasrv.v1.ListGroupsResponse.groups:type_name -> metasrv.v1.GroupInfo
+	75,  // 83: metasrv.v1.GroupInfo.status:type_name -> metasrv.v1.GroupStatus
+	63,  // 84: metasrv.v1.GroupInfo.successor:type_name -> metasrv.v1.Peer
+	60,  // 85: metasrv.v1.ElectGroupWriterRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 86: metasrv.v1.ElectGroupWriterResponse.header:type_name -> metasrv.v1.ResponseHeader
+	49,  // 87: metasrv.v1.ElectGroupWriterResponse.group:type_name -> metasrv.v1.GroupInfo
+	60,  // 88: metasrv.v1.GetLoadRequest.header:type_name -> metasrv.v1.RequestHeader
+	72,  // 89: metasrv.v1.GetLoadRequest.table_name:type_name -> metasrv.v1.TableName
+	61,  // 90: metasrv.v1.GetLoadResponse.header:type_name -> metasrv.v1.ResponseHeader
+	55,  // 91: metasrv.v1.GetLoadResponse.minutes:type_name -> metasrv.v1.LoadInterval
+	55,  // 92: metasrv.v1.GetLoadResponse.hours:type_name -> metasrv.v1.LoadInterval
+	55,  // 93: metasrv.v1.GetLoadResponse.samples:type_name -> metasrv.v1.LoadInterval
+	54,  // 94: metasrv.v1.GetLoadResponse.present:type_name -> metasrv.v1.LoadRate
+	56,  // 95: metasrv.v1.GetLoadResponse.forecasts:type_name -> metasrv.v1.LoadForecast
+	55,  // 96: metasrv.v1.GetLoadResponse.intervals:type_name -> metasrv.v1.LoadInterval
+	54,  // 97: metasrv.v1.LoadInterval.mean:type_name -> metasrv.v1.LoadRate
+	54,  // 98: metasrv.v1.LoadInterval.peak:type_name -> metasrv.v1.LoadRate
+	54,  // 99: metasrv.v1.LoadForecast.load:type_name -> metasrv.v1.LoadRate
+	60,  // 100: metasrv.v1.ListLoadsRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 101: metasrv.v1.ListLoadsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	59,  // 102: metasrv.v1.ListLoadsResponse.regions:type_name -> metasrv.v1.RegionLoads
+	4,   // 103: metasrv.v1.Cluster.Status:input_type -> metasrv.v1.StatusRequest
+	13,  // 104: metasrv.v1.Cluster.ListMembers:input_type -> metasrv.v1.ListMembersRequest
+	16,  // 105: metasrv.v1.Cluster.ListNodes:input_type -> metasrv.v1.ListNodesRequest
+	18,  // 106: metasrv.v1.Cluster.GetNode:input_type -> metasrv.v1.GetNodeRequest
+	22,  // 107: metasrv.v1.Cluster.ListRegions:input_type -> metasrv.v1.ListRegionsRequest
+	26,  // 108: metasrv.v1.Cluster.Stats:input_type -> metasrv.v1.StatsRequest
+	32,  // 109: metasrv.v1.Cluster.OpenSession:input_type -> metasrv.v1.OpenSessionRequest
+	34,  // 110: metasrv.v1.Cluster.CloseSession:input_type -> metasrv.v1.CloseSessionRequest
+	36,  // 111: metasrv.v1.Cluster.WatchNodes:input_type -> metasrv.v1.WatchNodesRequest
+	24,  // 112: metasrv.v1.Cluster.GetRegion:input_type -> metasrv.v1.GetRegionRequest
+	76,  // 113: metasrv.v1.Cluster.StartProcedure:input_type -> metasrv.v1.StartProcedureRequest
+	77,  // 114: metasrv.v1.Cluster.TruncateTable:input_type -> metasrv.v1.TruncateTableRequest
+	78,  // 115: metasrv.v1.Cluster.ConfirmTruncation:input_type -> metasrv.v1.ConfirmTruncationRequest
+	79,  // 116: metasrv.v1.Cluster.ListEvents:input_type -> metasrv.v1.ListEventsRequest
+	80,  // 117: metasrv.v1.Cluster.ListProcedures:input_type -> metasrv.v1.ListProceduresRequest
+	81,  // 118: metasrv.v1.Cluster.GetProcedure:input_type -> metasrv.v1.GetProcedureRequest
+	82,  // 119: metasrv.v1.Cluster.CancelProcedure:input_type -> metasrv.v1.CancelProcedureRequest
+	83,  // 120: metasrv.v1.Cluster.RecoverRegions:input_type -> metasrv.v1.RecoverRegionsRequest
+	84,  // 121: metasrv.v1.Cluster.VerifyRegions:input_type -> metasrv.v1.VerifyRegionsRequest
+	85,  // 122: metasrv.v1.Cluster.CheckVerification:input_type -> metasrv.v1.CheckVerificationRequest
+	86,  // 123: metasrv.v1.Cluster.CheckStop:input_type -> metasrv.v1.CheckStopRequest
+	87,  // 124: metasrv.v1.Cluster.ReserveStop:input_type -> metasrv.v1.ReserveStopRequest
+	88,  // 125: metasrv.v1.Cluster.ReleaseStop:input_type -> metasrv.v1.ReleaseStopRequest
+	89,  // 126: metasrv.v1.Cluster.UndrainNode:input_type -> metasrv.v1.UndrainNodeRequest
+	90,  // 127: metasrv.v1.Cluster.GetDataVersions:input_type -> metasrv.v1.GetDataVersionsRequest
+	91,  // 128: metasrv.v1.Cluster.HoldDataVersion:input_type -> metasrv.v1.HoldDataVersionRequest
+	92,  // 129: metasrv.v1.Cluster.ReleaseDataVersion:input_type -> metasrv.v1.ReleaseDataVersionRequest
+	41,  // 130: metasrv.v1.Cluster.GetConfig:input_type -> metasrv.v1.GetConfigRequest
+	44,  // 131: metasrv.v1.Cluster.Configure:input_type -> metasrv.v1.ConfigureRequest
+	47,  // 132: metasrv.v1.Cluster.ListGroups:input_type -> metasrv.v1.ListGroupsRequest
+	50,  // 133: metasrv.v1.Cluster.ElectGroupWriter:input_type -> metasrv.v1.ElectGroupWriterRequest
+	52,  // 134: metasrv.v1.Cluster.GetLoad:input_type -> metasrv.v1.GetLoadRequest
+	57,  // 135: metasrv.v1.Cluster.ListLoads:input_type -> metasrv.v1.ListLoadsRequest
+	11,  // 136: metasrv.v1.Cluster.GetHealth:input_type -> metasrv.v1.GetHealthRequest
+	93,  // 137: metasrv.v1.Cluster.GetTableStats:input_type -> metasrv.v1.GetTableStatsRequest
+	94,  // 138: metasrv.v1.Cluster.GetBackupStatus:input_type -> metasrv.v1.GetBackupStatusRequest
+	95,  // 139: metasrv.v1.Cluster.GetTopLoad:input_type -> metasrv.v1.GetTopLoadRequest
+	96,  // 140: metasrv.v1.Cluster.GetHeatMap:input_type -> metasrv.v1.GetHeatMapRequest
+	5,   // 141: metasrv.v1.Cluster.Status:output_type -> metasrv.v1.StatusResponse
+	14,  // 142: metasrv.v1.Cluster.ListMembers:output_type -> metasrv.v1.ListMembersResponse
+	17,  // 143: metasrv.v1.Cluster.ListNodes:output_type -> metasrv.v1.ListNodesResponse
+	19,  // 144: metasrv.v1.Cluster.GetNode:output_type -> metasrv.v1.GetNodeResponse
+	23,  // 145: metasrv.v1.Cluster.ListRegions:output_type -> metasrv.v1.ListRegionsResponse
+	27,  // 146: metasrv.v1.Cluster.Stats:output_type -> metasrv.v1.StatsResponse
+	33,  // 147: metasrv.v1.Cluster.OpenSession:output_type -> metasrv.v1.OpenSessionResponse
+	35,  // 148: metasrv.v1.Cluster.CloseSession:output_type -> metasrv.v1.CloseSessionResponse
+	37,  // 149: metasrv.v1.Cluster.WatchNodes:output_type -> metasrv.v1.WatchNodesResponse
+	25,  // 150: metasrv.v1.Cluster.GetRegion:output_type -> metasrv.v1.GetRegionResponse
+	97,  // 151: metasrv.v1.Cluster.StartProcedure:output_type -> metasrv.v1.StartProcedureResponse
+	98,  // 152: metasrv.v1.Cluster.TruncateTable:output_type -> metasrv.v1.TruncateTableResponse
+	99,  // 153: metasrv.v1.Cluster.ConfirmTruncation:output_type -> metasrv.v1.ConfirmTruncationResponse
+	100, // 154: metasrv.v1.Cluster.ListEvents:output_type -> metasrv.v1.ListEventsResponse
+	101, // 155: metasrv.v1.Cluster.ListProcedures:output_type -> metasrv.v1.ListProceduresResponse
+	102, // 156: metasrv.v1.Cluster.GetProcedure:output_type -> metasrv.v1.GetProcedureResponse
+	103, // 157: metasrv.v1.Cluster.CancelProcedure:output_type -> metasrv.v1.CancelProcedureResponse
+	104, // 158: metasrv.v1.Cluster.RecoverRegions:output_type -> metasrv.v1.RecoverRegionsResponse
+	105, // 159: metasrv.v1.Cluster.VerifyRegions:output_type -> metasrv.v1.VerifyRegionsResponse
+	106, // 160: metasrv.v1.Cluster.CheckVerification:output_type -> metasrv.v1.CheckVerificationResponse
+	107, // 161: metasrv.v1.Cluster.CheckStop:output_type -> metasrv.v1.CheckStopResponse
+	108, // 162: metasrv.v1.Cluster.ReserveStop:output_type -> metasrv.v1.ReserveStopResponse
+	109, // 163: metasrv.v1.Cluster.ReleaseStop:output_type -> metasrv.v1.ReleaseStopResponse
+	110, // 164: metasrv.v1.Cluster.UndrainNode:output_type -> metasrv.v1.UndrainNodeResponse
+	111, // 165: metasrv.v1.Cluster.GetDataVersions:output_type -> metasrv.v1.GetDataVersionsResponse
+	112, // 166: metasrv.v1.Cluster.HoldDataVersion:output_type -> metasrv.v1.HoldDataVersionResponse
+	113, // 167: metasrv.v1.Cluster.ReleaseDataVersion:output_type -> metasrv.v1.ReleaseDataVersionResponse
+	42,  // 168: metasrv.v1.Cluster.GetConfig:output_type -> metasrv.v1.GetConfigResponse
+	46,  // 169: metasrv.v1.Cluster.Configure:output_type -> metasrv.v1.ConfigureResponse
+	48,  // 170: metasrv.v1.Cluster.ListGroups:output_type -> metasrv.v1.ListGroupsResponse
+	51,  // 171: metasrv.v1.Cluster.ElectGroupWriter:output_type -> metasrv.v1.ElectGroupWriterResponse
+	53,  // 172: metasrv.v1.Cluster.GetLoad:output_type -> metasrv.v1.GetLoadResponse
+	58,  // 173: metasrv.v1.Cluster.ListLoads:output_type -> metasrv.v1.ListLoadsResponse
+	12,  // 174: metasrv.v1.Cluster.GetHealth:output_type -> metasrv.v1.GetHealthResponse
+	114, // 175: metasrv.v1.Cluster.GetTableStats:output_type -> metasrv.v1.GetTableStatsResponse
+	115, // 176: metasrv.v1.Cluster.GetBackupStatus:output_type -> metasrv.v1.GetBackupStatusResponse
+	116, // 177: metasrv.v1.Cluster.GetTopLoad:output_type -> metasrv.v1.GetTopLoadResponse
+	117, // 178: metasrv.v1.Cluster.GetHeatMap:output_type -> metasrv.v1.GetHeatMapResponse
+	141, // [141:179] is the sub-list for method output_type
+	103, // [103:141] is the sub-list for method input_type
+	103, // [103:103] is the sub-list for extension type_name
+	103, // [103:103] is the sub-list for extension extendee
+	0,   // [0:103] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_cluster_proto_init() }
@@ -5928,6 +5951,7 @@ func file_metasrv_v1_cluster_proto_init() {
 	file_metasrv_v1_cohort_proto_init()
 	file_metasrv_v1_event_proto_init()
 	file_metasrv_v1_header_proto_init()
+	file_metasrv_v1_health_report_proto_init()
 	file_metasrv_v1_heartbeat_proto_init()
 	file_metasrv_v1_load_proto_init()
 	file_metasrv_v1_method_spec_proto_init()

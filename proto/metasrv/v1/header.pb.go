@@ -78,6 +78,62 @@ func (ReadLevel) EnumDescriptor() ([]byte, []int) {
 	return file_metasrv_v1_header_proto_rawDescGZIP(), []int{0}
 }
 
+// State says how well a link works.
+type MemberLink_State int32
+
+const (
+	// The link has not been measured for long enough.
+	MemberLink_STATE_UNSPECIFIED MemberLink_State = 0
+	MemberLink_STATE_UP          MemberLink_State = 1
+	// Many pings take much longer than the round trip, as they do if packets are lost.
+	MemberLink_STATE_LOSSY MemberLink_State = 2
+	// Pings get no responses.
+	MemberLink_STATE_DOWN MemberLink_State = 3
+)
+
+// Enum value maps for MemberLink_State.
+var (
+	MemberLink_State_name = map[int32]string{
+		0: "STATE_UNSPECIFIED",
+		1: "STATE_UP",
+		2: "STATE_LOSSY",
+		3: "STATE_DOWN",
+	}
+	MemberLink_State_value = map[string]int32{
+		"STATE_UNSPECIFIED": 0,
+		"STATE_UP":          1,
+		"STATE_LOSSY":       2,
+		"STATE_DOWN":        3,
+	}
+)
+
+func (x MemberLink_State) Enum() *MemberLink_State {
+	p := new(MemberLink_State)
+	*p = x
+	return p
+}
+
+func (x MemberLink_State) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (MemberLink_State) Descriptor() protoreflect.EnumDescriptor {
+	return file_metasrv_v1_header_proto_enumTypes[1].Descriptor()
+}
+
+func (MemberLink_State) Type() protoreflect.EnumType {
+	return &file_metasrv_v1_header_proto_enumTypes[1]
+}
+
+func (x MemberLink_State) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use MemberLink_State.Descriptor instead.
+func (MemberLink_State) EnumDescriptor() ([]byte, []int) {
+	return file_metasrv_v1_header_proto_rawDescGZIP(), []int{10, 0}
+}
+
 // RequestHeader is the first field of every request.
 type RequestHeader struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
@@ -797,9 +853,16 @@ type Member struct {
 	// metasrv leader tells it.
 	SilentMs uint64 `protobuf:"varint,8,opt,name=silent_ms,json=silentMs,proto3" json:"silent_ms,omitempty"`
 	// The member's --zone. Absent if it has none, and below cluster version 6.
-	Zone          *string `protobuf:"bytes,20,opt,name=zone,proto3,oneof" json:"zone,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Zone *string `protobuf:"bytes,20,opt,name=zone,proto3,oneof" json:"zone,omitempty"`
+	// The member's links to the other members, sorted by id. Only the metasrv leader tells the links of
+	// other members. Empty for a silent member, and for releases up to 0.4.0.
+	Links []*MemberLink `protobuf:"bytes,15,rep,name=links,proto3" json:"links,omitempty"`
+	// The round trip in which the member reaches a majority of the voters, in microseconds. As the
+	// metasrv leader, it needs at least this time for a write. 0 if it is unknown, if the member is no
+	// voter or the only one, or if too many of its links are down.
+	MajorityRoundTripUs uint64 `protobuf:"varint,16,opt,name=majority_round_trip_us,json=majorityRoundTripUs,proto3" json:"majority_round_trip_us,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *Member) Reset() {
@@ -895,6 +958,82 @@ func (x *Member) GetZone() string {
 	return ""
 }
 
+func (x *Member) GetLinks() []*MemberLink {
+	if x != nil {
+		return x.Links
+	}
+	return nil
+}
+
+func (x *Member) GetMajorityRoundTripUs() uint64 {
+	if x != nil {
+		return x.MajorityRoundTripUs
+	}
+	return 0
+}
+
+// MemberLink is what a member has measured of its link to another member.
+type MemberLink struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	MemberId string                 `protobuf:"bytes,1,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	// The usual round trip of a ping, in microseconds. 0 if it is unknown, or the link is down.
+	RoundTripUs   uint64           `protobuf:"varint,2,opt,name=round_trip_us,json=roundTripUs,proto3" json:"round_trip_us,omitempty"`
+	State         MemberLink_State `protobuf:"varint,3,opt,name=state,proto3,enum=metasrv.v1.MemberLink_State" json:"state,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MemberLink) Reset() {
+	*x = MemberLink{}
+	mi := &file_metasrv_v1_header_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MemberLink) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MemberLink) ProtoMessage() {}
+
+func (x *MemberLink) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_header_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MemberLink.ProtoReflect.Descriptor instead.
+func (*MemberLink) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_header_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *MemberLink) GetMemberId() string {
+	if x != nil {
+		return x.MemberId
+	}
+	return ""
+}
+
+func (x *MemberLink) GetRoundTripUs() uint64 {
+	if x != nil {
+		return x.RoundTripUs
+	}
+	return 0
+}
+
+func (x *MemberLink) GetState() MemberLink_State {
+	if x != nil {
+		return x.State
+	}
+	return MemberLink_STATE_UNSPECIFIED
+}
+
 var File_metasrv_v1_header_proto protoreflect.FileDescriptor
 
 const file_metasrv_v1_header_proto_rawDesc = "" +
@@ -957,7 +1096,7 @@ const file_metasrv_v1_header_proto_rawDesc = "" +
 	"\fRevisionInfo\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\"7\n" +
 	"\tNotLeader\x12*\n" +
-	"\x06leader\x18\x01 \x01(\v2\x12.metasrv.v1.MemberR\x06leader\"\xf6\x01\n" +
+	"\x06leader\x18\x01 \x01(\v2\x12.metasrv.v1.MemberR\x06leader\"\xd9\x02\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1b\n" +
 	"\traft_addr\x18\x02 \x01(\tR\braftAddr\x12\x1b\n" +
@@ -967,8 +1106,21 @@ const file_metasrv_v1_header_proto_rawDesc = "" +
 	"\x06leader\x18\x06 \x01(\bR\x06leader\x12\x18\n" +
 	"\aversion\x18\a \x01(\tR\aversion\x12\x1b\n" +
 	"\tsilent_ms\x18\b \x01(\x04R\bsilentMs\x12\x17\n" +
-	"\x04zone\x18\x14 \x01(\tH\x00R\x04zone\x88\x01\x01B\a\n" +
-	"\x05_zone*Z\n" +
+	"\x04zone\x18\x14 \x01(\tH\x00R\x04zone\x88\x01\x01\x12,\n" +
+	"\x05links\x18\x0f \x03(\v2\x16.metasrv.v1.MemberLinkR\x05links\x123\n" +
+	"\x16majority_round_trip_us\x18\x10 \x01(\x04R\x13majorityRoundTripUsB\a\n" +
+	"\x05_zone\"\xd0\x01\n" +
+	"\n" +
+	"MemberLink\x12\x1b\n" +
+	"\tmember_id\x18\x01 \x01(\tR\bmemberId\x12\"\n" +
+	"\rround_trip_us\x18\x02 \x01(\x04R\vroundTripUs\x122\n" +
+	"\x05state\x18\x03 \x01(\x0e2\x1c.metasrv.v1.MemberLink.StateR\x05state\"M\n" +
+	"\x05State\x12\x15\n" +
+	"\x11STATE_UNSPECIFIED\x10\x00\x12\f\n" +
+	"\bSTATE_UP\x10\x01\x12\x0f\n" +
+	"\vSTATE_LOSSY\x10\x02\x12\x0e\n" +
+	"\n" +
+	"STATE_DOWN\x10\x03*Z\n" +
 	"\tReadLevel\x12\x1a\n" +
 	"\x16READ_LEVEL_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17READ_LEVEL_LINEARIZABLE\x10\x01\x12\x14\n" +
@@ -986,31 +1138,35 @@ func file_metasrv_v1_header_proto_rawDescGZIP() []byte {
 	return file_metasrv_v1_header_proto_rawDescData
 }
 
-var file_metasrv_v1_header_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_metasrv_v1_header_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_metasrv_v1_header_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_metasrv_v1_header_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_metasrv_v1_header_proto_goTypes = []any{
 	(ReadLevel)(0),           // 0: metasrv.v1.ReadLevel
-	(*RequestHeader)(nil),    // 1: metasrv.v1.RequestHeader
-	(*RequestId)(nil),        // 2: metasrv.v1.RequestId
-	(*ResponseHeader)(nil),   // 3: metasrv.v1.ResponseHeader
-	(*IncarnationStamp)(nil), // 4: metasrv.v1.IncarnationStamp
-	(*Error)(nil),            // 5: metasrv.v1.Error
-	(*Peer)(nil),             // 6: metasrv.v1.Peer
-	(*KeyValue)(nil),         // 7: metasrv.v1.KeyValue
-	(*RevisionInfo)(nil),     // 8: metasrv.v1.RevisionInfo
-	(*NotLeader)(nil),        // 9: metasrv.v1.NotLeader
-	(*Member)(nil),           // 10: metasrv.v1.Member
+	(MemberLink_State)(0),    // 1: metasrv.v1.MemberLink.State
+	(*RequestHeader)(nil),    // 2: metasrv.v1.RequestHeader
+	(*RequestId)(nil),        // 3: metasrv.v1.RequestId
+	(*ResponseHeader)(nil),   // 4: metasrv.v1.ResponseHeader
+	(*IncarnationStamp)(nil), // 5: metasrv.v1.IncarnationStamp
+	(*Error)(nil),            // 6: metasrv.v1.Error
+	(*Peer)(nil),             // 7: metasrv.v1.Peer
+	(*KeyValue)(nil),         // 8: metasrv.v1.KeyValue
+	(*RevisionInfo)(nil),     // 9: metasrv.v1.RevisionInfo
+	(*NotLeader)(nil),        // 10: metasrv.v1.NotLeader
+	(*Member)(nil),           // 11: metasrv.v1.Member
+	(*MemberLink)(nil),       // 12: metasrv.v1.MemberLink
 }
 var file_metasrv_v1_header_proto_depIdxs = []int32{
-	2,  // 0: metasrv.v1.RequestHeader.request_id:type_name -> metasrv.v1.RequestId
+	3,  // 0: metasrv.v1.RequestHeader.request_id:type_name -> metasrv.v1.RequestId
 	0,  // 1: metasrv.v1.RequestHeader.read_level:type_name -> metasrv.v1.ReadLevel
-	5,  // 2: metasrv.v1.ResponseHeader.error:type_name -> metasrv.v1.Error
-	10, // 3: metasrv.v1.NotLeader.leader:type_name -> metasrv.v1.Member
-	4,  // [4:4] is the sub-list for method output_type
-	4,  // [4:4] is the sub-list for method input_type
-	4,  // [4:4] is the sub-list for extension type_name
-	4,  // [4:4] is the sub-list for extension extendee
-	0,  // [0:4] is the sub-list for field type_name
+	6,  // 2: metasrv.v1.ResponseHeader.error:type_name -> metasrv.v1.Error
+	11, // 3: metasrv.v1.NotLeader.leader:type_name -> metasrv.v1.Member
+	12, // 4: metasrv.v1.Member.links:type_name -> metasrv.v1.MemberLink
+	1,  // 5: metasrv.v1.MemberLink.state:type_name -> metasrv.v1.MemberLink.State
+	6,  // [6:6] is the sub-list for method output_type
+	6,  // [6:6] is the sub-list for method input_type
+	6,  // [6:6] is the sub-list for extension type_name
+	6,  // [6:6] is the sub-list for extension extendee
+	0,  // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_header_proto_init() }
@@ -1026,8 +1182,8 @@ func file_metasrv_v1_header_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_header_proto_rawDesc), len(file_metasrv_v1_header_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   10,
+			NumEnums:      2,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -74,7 +74,7 @@ func (x StorageFault_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use StorageFault_Kind.Descriptor instead.
 func (StorageFault_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_metasrv_v1_health_report_proto_rawDescGZIP(), []int{1, 0}
+	return file_metasrv_v1_health_report_proto_rawDescGZIP(), []int{2, 0}
 }
 
 // HealthReport is what a datanode sees of its storage and of other datanodes. It replaces the
@@ -100,8 +100,10 @@ type HealthReport struct {
 	// Senders of another incarnation whose requests the node has refused in the last minute, and would
 	// still refuse. A sender without a stamp has only its address, if that is known. At most 64 count.
 	RefusedSenders []*IncarnationStamp `protobuf:"bytes,9,rep,name=refused_senders,json=refusedSenders,proto3" json:"refused_senders,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The datanodes that respond to the node's pings. At most 64 count.
+	RoundTrips    []*PeerRoundTrip `protobuf:"bytes,15,rep,name=round_trips,json=roundTrips,proto3" json:"round_trips,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HealthReport) Reset() {
@@ -197,6 +199,76 @@ func (x *HealthReport) GetRefusedSenders() []*IncarnationStamp {
 	return nil
 }
 
+func (x *HealthReport) GetRoundTrips() []*PeerRoundTrip {
+	if x != nil {
+		return x.RoundTrips
+	}
+	return nil
+}
+
+// PeerRoundTrip is the network's round trip to a datanode.
+type PeerRoundTrip struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	NodeId uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// The shortest time of the last five pings, in microseconds. At least 1.
+	RoundTripUs uint64 `protobuf:"varint,2,opt,name=round_trip_us,json=roundTripUs,proto3" json:"round_trip_us,omitempty"`
+	// The label "zone" of that datanode. metasrv sets it in Node, and ignores it in a report.
+	Zone          string `protobuf:"bytes,3,opt,name=zone,proto3" json:"zone,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PeerRoundTrip) Reset() {
+	*x = PeerRoundTrip{}
+	mi := &file_metasrv_v1_health_report_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PeerRoundTrip) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PeerRoundTrip) ProtoMessage() {}
+
+func (x *PeerRoundTrip) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_health_report_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PeerRoundTrip.ProtoReflect.Descriptor instead.
+func (*PeerRoundTrip) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_health_report_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *PeerRoundTrip) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *PeerRoundTrip) GetRoundTripUs() uint64 {
+	if x != nil {
+		return x.RoundTripUs
+	}
+	return 0
+}
+
+func (x *PeerRoundTrip) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
 // StorageFault describes storage calls that don't work.
 type StorageFault struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -213,7 +285,7 @@ type StorageFault struct {
 
 func (x *StorageFault) Reset() {
 	*x = StorageFault{}
-	mi := &file_metasrv_v1_health_report_proto_msgTypes[1]
+	mi := &file_metasrv_v1_health_report_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -225,7 +297,7 @@ func (x *StorageFault) String() string {
 func (*StorageFault) ProtoMessage() {}
 
 func (x *StorageFault) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_health_report_proto_msgTypes[1]
+	mi := &file_metasrv_v1_health_report_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -238,7 +310,7 @@ func (x *StorageFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StorageFault.ProtoReflect.Descriptor instead.
 func (*StorageFault) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_health_report_proto_rawDescGZIP(), []int{1}
+	return file_metasrv_v1_health_report_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *StorageFault) GetKind() StorageFault_Kind {
@@ -288,7 +360,7 @@ type UnreachablePeer struct {
 
 func (x *UnreachablePeer) Reset() {
 	*x = UnreachablePeer{}
-	mi := &file_metasrv_v1_health_report_proto_msgTypes[2]
+	mi := &file_metasrv_v1_health_report_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -300,7 +372,7 @@ func (x *UnreachablePeer) String() string {
 func (*UnreachablePeer) ProtoMessage() {}
 
 func (x *UnreachablePeer) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_health_report_proto_msgTypes[2]
+	mi := &file_metasrv_v1_health_report_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -313,7 +385,7 @@ func (x *UnreachablePeer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnreachablePeer.ProtoReflect.Descriptor instead.
 func (*UnreachablePeer) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_health_report_proto_rawDescGZIP(), []int{2}
+	return file_metasrv_v1_health_report_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *UnreachablePeer) GetNodeId() uint64 {
@@ -346,7 +418,7 @@ type HealthAdvice struct {
 
 func (x *HealthAdvice) Reset() {
 	*x = HealthAdvice{}
-	mi := &file_metasrv_v1_health_report_proto_msgTypes[3]
+	mi := &file_metasrv_v1_health_report_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -358,7 +430,7 @@ func (x *HealthAdvice) String() string {
 func (*HealthAdvice) ProtoMessage() {}
 
 func (x *HealthAdvice) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_health_report_proto_msgTypes[3]
+	mi := &file_metasrv_v1_health_report_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -371,7 +443,7 @@ func (x *HealthAdvice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthAdvice.ProtoReflect.Descriptor instead.
 func (*HealthAdvice) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_health_report_proto_rawDescGZIP(), []int{3}
+	return file_metasrv_v1_health_report_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *HealthAdvice) GetPingPeers() []*Peer {
@@ -413,7 +485,7 @@ type FailingRegion struct {
 
 func (x *FailingRegion) Reset() {
 	*x = FailingRegion{}
-	mi := &file_metasrv_v1_health_report_proto_msgTypes[4]
+	mi := &file_metasrv_v1_health_report_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -425,7 +497,7 @@ func (x *FailingRegion) String() string {
 func (*FailingRegion) ProtoMessage() {}
 
 func (x *FailingRegion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_health_report_proto_msgTypes[4]
+	mi := &file_metasrv_v1_health_report_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -438,7 +510,7 @@ func (x *FailingRegion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailingRegion.ProtoReflect.Descriptor instead.
 func (*FailingRegion) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_health_report_proto_rawDescGZIP(), []int{4}
+	return file_metasrv_v1_health_report_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *FailingRegion) GetRegionId() uint64 {
@@ -481,7 +553,7 @@ var File_metasrv_v1_health_report_proto protoreflect.FileDescriptor
 const file_metasrv_v1_health_report_proto_rawDesc = "" +
 	"\n" +
 	"\x1emetasrv/v1/health_report.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\"\x99\x03\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\"\xd5\x03\n" +
 	"\fHealthReport\x12?\n" +
 	"\x0estorage_faults\x18\x01 \x03(\v2\x18.metasrv.v1.StorageFaultR\rstorageFaults\x12 \n" +
 	"\fsync_time_us\x18\x02 \x01(\x04R\n" +
@@ -494,7 +566,13 @@ const file_metasrv_v1_health_report_proto_rawDesc = "" +
 	"overloaded\x12\x18\n" +
 	"\acopying\x18\a \x01(\bR\acopying\x12,\n" +
 	"\x12shared_store_error\x18\b \x01(\tR\x10sharedStoreError\x12E\n" +
-	"\x0frefused_senders\x18\t \x03(\v2\x1c.metasrv.v1.IncarnationStampR\x0erefusedSenders\"\x81\x02\n" +
+	"\x0frefused_senders\x18\t \x03(\v2\x1c.metasrv.v1.IncarnationStampR\x0erefusedSenders\x12:\n" +
+	"\vround_trips\x18\x0f \x03(\v2\x19.metasrv.v1.PeerRoundTripR\n" +
+	"roundTrips\"`\n" +
+	"\rPeerRoundTrip\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\"\n" +
+	"\rround_trip_us\x18\x02 \x01(\x04R\vroundTripUs\x12\x12\n" +
+	"\x04zone\x18\x03 \x01(\tR\x04zone\"\x81\x02\n" +
 	"\fStorageFault\x121\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1d.metasrv.v1.StorageFault.KindR\x04kind\x12\x1b\n" +
 	"\tregion_id\x18\x02 \x01(\x04R\bregionId\x12\x1d\n" +
@@ -540,28 +618,30 @@ func file_metasrv_v1_health_report_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_v1_health_report_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_metasrv_v1_health_report_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_metasrv_v1_health_report_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_metasrv_v1_health_report_proto_goTypes = []any{
 	(StorageFault_Kind)(0),   // 0: metasrv.v1.StorageFault.Kind
 	(*HealthReport)(nil),     // 1: metasrv.v1.HealthReport
-	(*StorageFault)(nil),     // 2: metasrv.v1.StorageFault
-	(*UnreachablePeer)(nil),  // 3: metasrv.v1.UnreachablePeer
-	(*HealthAdvice)(nil),     // 4: metasrv.v1.HealthAdvice
-	(*FailingRegion)(nil),    // 5: metasrv.v1.FailingRegion
-	(*IncarnationStamp)(nil), // 6: metasrv.v1.IncarnationStamp
-	(*Peer)(nil),             // 7: metasrv.v1.Peer
+	(*PeerRoundTrip)(nil),    // 2: metasrv.v1.PeerRoundTrip
+	(*StorageFault)(nil),     // 3: metasrv.v1.StorageFault
+	(*UnreachablePeer)(nil),  // 4: metasrv.v1.UnreachablePeer
+	(*HealthAdvice)(nil),     // 5: metasrv.v1.HealthAdvice
+	(*FailingRegion)(nil),    // 6: metasrv.v1.FailingRegion
+	(*IncarnationStamp)(nil), // 7: metasrv.v1.IncarnationStamp
+	(*Peer)(nil),             // 8: metasrv.v1.Peer
 }
 var file_metasrv_v1_health_report_proto_depIdxs = []int32{
-	2, // 0: metasrv.v1.HealthReport.storage_faults:type_name -> metasrv.v1.StorageFault
-	3, // 1: metasrv.v1.HealthReport.unreachable_peers:type_name -> metasrv.v1.UnreachablePeer
-	6, // 2: metasrv.v1.HealthReport.refused_senders:type_name -> metasrv.v1.IncarnationStamp
-	0, // 3: metasrv.v1.StorageFault.kind:type_name -> metasrv.v1.StorageFault.Kind
-	7, // 4: metasrv.v1.HealthAdvice.ping_peers:type_name -> metasrv.v1.Peer
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	3, // 0: metasrv.v1.HealthReport.storage_faults:type_name -> metasrv.v1.StorageFault
+	4, // 1: metasrv.v1.HealthReport.unreachable_peers:type_name -> metasrv.v1.UnreachablePeer
+	7, // 2: metasrv.v1.HealthReport.refused_senders:type_name -> metasrv.v1.IncarnationStamp
+	2, // 3: metasrv.v1.HealthReport.round_trips:type_name -> metasrv.v1.PeerRoundTrip
+	0, // 4: metasrv.v1.StorageFault.kind:type_name -> metasrv.v1.StorageFault.Kind
+	8, // 5: metasrv.v1.HealthAdvice.ping_peers:type_name -> metasrv.v1.Peer
+	6, // [6:6] is the sub-list for method output_type
+	6, // [6:6] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_health_report_proto_init() }
@@ -576,7 +656,7 @@ func file_metasrv_v1_health_report_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_health_report_proto_rawDesc), len(file_metasrv_v1_health_report_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

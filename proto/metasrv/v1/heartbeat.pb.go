@@ -221,7 +221,10 @@ type HeartbeatRequest struct {
 	Rehearsal *bool `protobuf:"varint,50,opt,name=rehearsal,proto3,oneof" json:"rehearsal,omitempty"`
 	// The last HeartbeatResponse.probe that the node had received on this stream before it collected
 	// this report, or 0. A node that supports probes sets it in each request.
-	Probe         *uint64 `protobuf:"varint,60,opt,name=probe,proto3,oneof" json:"probe,omitempty"`
+	Probe *uint64 `protobuf:"varint,60,opt,name=probe,proto3,oneof" json:"probe,omitempty"`
+	// The network's round trip to the member of this stream, in microseconds: the shortest time of the
+	// last five gRPC health checks. 0: unknown.
+	RoundTripUs   uint64 `protobuf:"varint,55,opt,name=round_trip_us,json=roundTripUs,proto3" json:"round_trip_us,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -497,6 +500,13 @@ func (x *HeartbeatRequest) GetRehearsal() bool {
 func (x *HeartbeatRequest) GetProbe() uint64 {
 	if x != nil && x.Probe != nil {
 		return *x.Probe
+	}
+	return 0
+}
+
+func (x *HeartbeatRequest) GetRoundTripUs() uint64 {
+	if x != nil {
+		return x.RoundTripUs
 	}
 	return 0
 }
@@ -3932,7 +3942,7 @@ var File_metasrv_v1_heartbeat_proto protoreflect.FileDescriptor
 const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\n" +
 	"\x1ametasrv/v1/heartbeat.proto\x12\n" +
-	"metasrv.v1\x1a\x15metasrv/v1/fork.proto\x1a\x17metasrv/v1/header.proto\x1a\x1emetasrv/v1/health_report.proto\x1a\x1bmetasrv/v1/key_sample.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x18metasrv/v1/program.proto\x1a\x1dmetasrv/v1/shared_store.proto\x1a\x16metasrv/v1/table.proto\x1a\x1cmetasrv/v1/table_limit.proto\x1a\x1dmetasrv/v1/verification.proto\"\xf1\r\n" +
+	"metasrv.v1\x1a\x15metasrv/v1/fork.proto\x1a\x17metasrv/v1/header.proto\x1a\x1emetasrv/v1/health_report.proto\x1a\x1bmetasrv/v1/key_sample.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x18metasrv/v1/program.proto\x1a\x1dmetasrv/v1/shared_store.proto\x1a\x16metasrv/v1/table.proto\x1a\x1cmetasrv/v1/table_limit.proto\x1a\x1dmetasrv/v1/verification.proto\"\x95\x0e\n" +
 	"\x10HeartbeatRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12$\n" +
 	"\x04peer\x18\x02 \x01(\v2\x10.metasrv.v1.PeerR\x04peer\x12\x1b\n" +
@@ -3971,7 +3981,8 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x12store_task_results\x180 \x03(\v2\x1b.metasrv.v1.StoreTaskResultR\x10storeTaskResults\x123\n" +
 	"\aprogram\x181 \x01(\v2\x19.metasrv.v1.ProgramReportR\aprogram\x12!\n" +
 	"\trehearsal\x182 \x01(\bH\x02R\trehearsal\x88\x01\x01\x12\x19\n" +
-	"\x05probe\x18< \x01(\x04H\x03R\x05probe\x88\x01\x01B\t\n" +
+	"\x05probe\x18< \x01(\x04H\x03R\x05probe\x88\x01\x01\x12\"\n" +
+	"\rround_trip_us\x187 \x01(\x04R\vroundTripUsB\t\n" +
 	"\a_digestB\x16\n" +
 	"\x14_storage_incarnationB\f\n" +
 	"\n" +

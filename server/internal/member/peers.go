@@ -22,7 +22,11 @@ func (m *Member) MemberInfos() []*metasrvpb.Member {
 		info := memberInfo(other.Record)
 		info.Voter, info.Leader = other.Voter, other.Leader
 		info.SilentMs = uint64(other.Silent.Milliseconds())
+		info.Links = m.linksOf(other)
 		members = append(members, info)
+	}
+	for _, info := range members {
+		info.MajorityRoundTripUs = majorityRoundTrip(info, members)
 	}
 	slices.SortFunc(members, func(a, b *metasrvpb.Member) int { return cmp.Compare(a.GetId(), b.GetId()) })
 	return members

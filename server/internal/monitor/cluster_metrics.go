@@ -21,6 +21,7 @@ type clusterStats struct {
 	nodes map[nodeRoleAndState]int
 	// missingDatanodes counts the datanodes that are down, except for drained ones.
 	missingDatanodes int
+	roundTrips       zoneRoundTrips
 	// leaseWaits lists the node leases that must expire before their regions can get a new leader.
 	// collectedAt is when the list was read.
 	leaseWaits  []observed.NodeLeaseWait
@@ -56,6 +57,7 @@ func (m *Monitor) collectStats(ctx context.Context) (f clusterStats, err error) 
 			f.missingDatanodes++
 		}
 	}
+	f.roundTrips = roundTripsByZone(nodes)
 	if f.leaseWaits, err = observed.LeaseWaits(ctx, view, t.Tracker, m.member.ReplicaCounter(), f.collectedAt); err != nil {
 		return f, err
 	}
@@ -100,7 +102,7 @@ var (
 func (h *healthCache) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		clusterHealthDesc, outageDesc, memberFailuresDesc, datanodeFailuresDesc, problemsDesc, problemDesc, noticesDesc, memberSilentDesc,
-		nodesDesc, missingDatanodesDesc, tablesDesc, regionsDesc,
+		nodesDesc, missingDatanodesDesc, nodeRoundTripDesc, zoneRoundTripDesc, tablesDesc, regionsDesc,
 		unservedRegionsDesc, readOnlyRegionsDesc, lostRegionsDesc, underReplicatedDesc, waitingRegionsDesc, leaseEndDesc, proceduresDesc, stallDesc,
 	} {
 		out <- d
@@ -154,6 +156,7 @@ func (f *clusterStats) collect(gauge func(desc *prometheus.Desc, value float64, 
 		}
 	}
 	gauge(missingDatanodesDesc, float64(f.missingDatanodes))
+	f.roundTrips.collect(gauge)
 	gauge(tablesDesc, float64(f.totals.GetTables()))
 	gauge(regionsDesc, float64(f.totals.GetRegions()))
 	gauge(unservedRegionsDesc, float64(f.totals.GetUnservedRegions()))

@@ -38,6 +38,7 @@ type Member interface {
 	MemberInfos() []*metasrvpb.Member
 	Members() []raftfsm.Member
 	NotLeaderError() error
+	OwnLinks() []*metasrvpb.MemberLink
 	PauseReason(view state.View) string
 	Reachability() *reach.Tracker
 	PeerStatus() raftfsm.PeerStatus

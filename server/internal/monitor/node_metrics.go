@@ -72,6 +72,8 @@ func (c *nodeCollector) Describe(out chan<- *prometheus.Desc) {
 	out <- isLeaderDesc
 	out <- readyDesc
 	out <- stateAgeDesc
+	out <- memberRoundTripDesc
+	out <- memberLinkDesc
 	for _, m := range c.metrics {
 		out <- m.desc
 	}
@@ -96,4 +98,5 @@ func (c *nodeCollector) Collect(out chan<- prometheus.Metric) {
 	if age, known := c.node.Age(); known {
 		out <- prometheus.MustNewConstMetric(stateAgeDesc, prometheus.GaugeValue, age.Seconds())
 	}
+	collectLinks(out, c.node.OwnLinks())
 }

@@ -3,8 +3,10 @@
 package membercmd
 
 import (
+	"cmp"
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -14,14 +16,24 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/stopcmd"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/usage"
+	"github.com/metasrv/metasrv/internal/roundtrip"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
+
+const listHelp = `Lists the members of the cluster. If they report their round trips, it also shows:
+
+  RTT           the round trip to the metasrv leader
+  MAJORITY-RTT  the round trip to a majority of the voters. A write takes at least
+                this time while the member leads
+  LINKS         the round trip to each member, in the order of the rows. A link may
+                also be lossy or down`
 
 // New returns the command "metactl member".
 func New(env *ctl.Env) *cobra.Command {
 	list := &cobra.Command{
 		Use: "list", Aliases: []string{"ls"}, Args: usage.NoArgs(),
 		Short:   "List the members of the cluster",
+		Long:    listHelp,
 		Example: "  metactl member list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return env.WithClientTimeout(cmd.Context(), func(ctx context.Context, c *client.Client) error { return listMembers(ctx, env, c) })
@@ -60,20 +72,55 @@ func listMembers(ctx context.Context, env *ctl.Env, c *client.Client) error {
 		return err
 	}
 	return env.PrintResponse(resp, func(w *output.Printer) {
-		g := output.NewGrid(w, "MEMBER", "ROLE", "GRPC", "RAFT", "HTTP", "VERSION")
+		columns := []string{"MEMBER", "ROLE", "GRPC", "RAFT", "HTTP", "VERSION"}
+		hasLinks := slices.ContainsFunc(resp.Members, func(m *metasrvpb.Member) bool { return len(m.GetLinks()) > 0 })
+		if hasLinks {
+			columns = append(columns, "RTT", "MAJORITY-RTT", "LINKS")
+		}
+		g := output.NewGrid(w, columns...)
 		hasLeader := slices.ContainsFunc(resp.Members, (*metasrvpb.Member).GetLeader)
 		for _, m := range resp.Members {
 			state := memberState(m)
 			if !hasLeader && m.GetVoter() {
 				state = "voter" // liveness is unknown without a leader
 			}
-			g.Row(m.Id, state, m.GrpcAddr, m.RaftAddr, m.HttpAddr, m.Version)
+			row := []string{m.Id, state, m.GrpcAddr, m.RaftAddr, m.HttpAddr, m.Version}
+			if hasLinks {
+				toLeader := roundtrip.LinkToLeader(m, resp.Members)
+				row = append(row, linkText(toLeader), roundtrip.Format(m.GetMajorityRoundTripUs()), linksText(m, resp.Members))
+			}
+			g.Row(row...)
 		}
 		g.Flush()
 		if resp.ConfigurationIndex > 0 {
 			w.Printf("\nconfiguration %d\n", resp.ConfigurationIndex)
 		}
 	})
+}
+
+// linksText formats the links of m to all members as one word, such as "-,1.2ms,down". It has no
+// ids, because scripts find the row of a member by its id.
+func linksText(m *metasrvpb.Member, members []*metasrvpb.Member) string {
+	if len(m.GetLinks()) == 0 {
+		return output.EmptyCell
+	}
+	var links []string
+	for _, to := range members {
+		links = append(links, cmp.Or(linkText(roundtrip.Link(m, to)), output.EmptyCell))
+	}
+	return strings.Join(links, ",")
+}
+
+// linkText returns a text such as "30ms", "30ms(lossy)" or "down". It is "" for an unknown link.
+func linkText(l *metasrvpb.MemberLink) string {
+	switch l.GetState() {
+	case metasrvpb.MemberLink_STATE_DOWN:
+		return "down"
+	case metasrvpb.MemberLink_STATE_LOSSY:
+		return roundtrip.Format(l.GetRoundTripUs()) + "(lossy)"
+	default:
+		return roundtrip.Format(l.GetRoundTripUs())
+	}
 }
 
 // memberState formats the role of m and, if m is unresponsive, the time since its last response.

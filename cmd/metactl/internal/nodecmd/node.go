@@ -19,8 +19,15 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/parse"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/stopcmd"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/usage"
+	"github.com/metasrv/metasrv/internal/roundtrip"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
+
+const listHelp = `Lists datanodes and frontends. If they report their round trips, it also shows:
+
+  ZONE      the node's label "zone"
+  RTT       the round trip to the metasrv leader
+  ZONE-RTT  the round trip to the few datanodes that a datanode pings, by their zone`
 
 // New returns the command "metactl node".
 func New(env *ctl.Env) *cobra.Command {
@@ -28,6 +35,7 @@ func New(env *ctl.Env) *cobra.Command {
 	list := &cobra.Command{
 		Use: "list", Aliases: []string{"ls"}, Args: usage.NoArgs(),
 		Short:   "List datanodes and frontends with their state and load",
+		Long:    listHelp,
 		Example: "  metactl node list --role datanode",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			want, err := parseRole(role)
@@ -110,8 +118,8 @@ func nodeStoreText(info *metasrvpb.NodeInfo) string {
 	return cmp.Or(info.GetSharedStoreLocation(), fmt.Sprint(info.GetSharedStoreId()))
 }
 
-// nodeColumns returns the column headers of "node list". GROUP and STORE are included only if some
-// node has one.
+// nodeColumns returns the column headers of "node list". GROUP, STORE and the round trips are
+// included only if some node has one.
 func nodeColumns(nodes []*metasrvpb.Node) []string {
 	columns := []string{"NODE", "ADDRESS", "ROLE"}
 	if anyNodeInGroup(nodes) {
@@ -120,11 +128,16 @@ func nodeColumns(nodes []*metasrvpb.Node) []string {
 	if anyNodeHasStore(nodes) {
 		columns = append(columns, "STORE")
 	}
-	return append(columns, "STATE", "HEARTBEAT", "REPLICAS", "LEADERS", "CPU", "MEMORY", "DISK", "VERSION")
+	columns = append(columns, "STATE", "HEARTBEAT", "REPLICAS", "LEADERS", "CPU", "MEMORY", "DISK", "VERSION")
+	if slices.ContainsFunc(nodes, hasRoundTrips) {
+		columns = append(columns, "ZONE", "RTT", "ZONE-RTT")
+	}
+	return columns
 }
 
 func addNodeRows(g *output.Grid, nodes []*metasrvpb.Node) {
 	grouped, shared := anyNodeInGroup(nodes), anyNodeHasStore(nodes)
+	measured := slices.ContainsFunc(nodes, hasRoundTrips)
 	for _, n := range nodes {
 		row := []string{output.Number(n.GetPeer().GetId()), n.GetPeer().GetAddr(), describe.NodeRole(n)}
 		if grouped {
@@ -133,9 +146,13 @@ func addNodeRows(g *output.Grid, nodes []*metasrvpb.Node) {
 		if shared {
 			row = append(row, nodeStoreText(n.GetInfo()))
 		}
-		g.Row(append(row, describe.NodeStatus(n), describe.LastHeartbeat(n), output.Number(n.Replicas), output.Number(n.RegionLeaders),
+		row = append(row, describe.NodeStatus(n), describe.LastHeartbeat(n), output.Number(n.Replicas), output.Number(n.RegionLeaders),
 			describe.CPU(n.Stat), output.SizeOrNone(n.GetStat().GetMemoryUsedBytes()), output.SizeOrNone(n.GetStat().GetDiskUsedBytes()),
-			cmp.Or(n.GetInfo().GetBuild(), n.GetInfo().GetVersion()))...)
+			cmp.Or(n.GetInfo().GetBuild(), n.GetInfo().GetVersion()))
+		if measured {
+			row = append(row, n.GetInfo().GetLabels()["zone"], roundtrip.Format(n.GetRoundTripUs()), zoneRoundTripsText(n))
+		}
+		g.Row(row...)
 	}
 }
 

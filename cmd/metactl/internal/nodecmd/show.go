@@ -35,6 +35,9 @@ func nodeRows(n *metasrvpb.Node) [][2]string {
 		{"Memory used", formatBytesWithCapacity(stat.GetMemoryUsedBytes(), capacity.GetMemoryBytes())},
 		{"Disk used", formatBytesWithCapacity(stat.GetDiskUsedBytes(), capacity.GetDiskBytes())},
 	}
+	if hasRoundTrips(n) {
+		rows = append(rows, [2]string{"Round trips", roundTripsText(n)})
+	}
 	if build := info.GetBuild(); build != "" && build != info.GetVersion() {
 		rows = append(rows, [2]string{"Build", build})
 	}

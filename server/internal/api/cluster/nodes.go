@@ -8,6 +8,7 @@ import (
 	"github.com/metasrv/metasrv/heartbeat"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/scheduler/observed"
 	"github.com/metasrv/metasrv/server/internal/monitor"
 	"github.com/metasrv/metasrv/server/internal/respond"
@@ -38,7 +39,7 @@ func (s *Service) ListNodes(ctx context.Context, req *metasrvpb.ListNodesRequest
 		return uint64(n.ID) > after && (req.GetRole() == metasrvpb.NodeRole_NODE_ROLE_UNSPECIFIED || req.GetRole() == n.Role)
 	})
 	resp.NextPageToken, err = respond.Paginate(page, resp, wanted,
-		func(n heartbeat.NodeStatus) error { return page.Add(s.nodeInfo(counts, n)) },
+		func(n heartbeat.NodeStatus) error { return page.Add(s.nodeInfo(view, counts, n)) },
 		func(n heartbeat.NodeStatus) string { return respond.IDPageToken(uint64(n.ID)) })
 	return resp, err
 }
@@ -65,26 +66,39 @@ func (s *Service) GetNode(ctx context.Context, req *metasrvpb.GetNodeRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	node := s.nodeInfo(counts, status)
+	node := s.nodeInfo(view, counts, status)
 	node.LostReplicas, err = observed.LostReplicas(ctx, view, status.Record)
 	return &metasrvpb.GetNodeResponse{Header: view.Header(), Node: node}, err
 }
 
-// nodeInfo converts status to its API message. The metasrv leader adds the node's health problem
-// and remaining lease time.
-func (s *Service) nodeInfo(counts observed.Counts, status heartbeat.NodeStatus) *metasrvpb.Node {
+// nodeInfo converts status to its API message. The metasrv leader adds the node's health problem,
+// round trips and remaining lease time.
+func (s *Service) nodeInfo(view state.View, counts observed.Counts, status heartbeat.NodeStatus) *metasrvpb.Node {
 	node := toNode(counts, status)
 	t := s.member.Term()
 	if t == nil {
 		return node
 	}
 	node.Problem = observed.NodeProblem(status, t.Tracker.Config())
+	node.RoundTripUs = status.RoundTripUs
+	node.PeerRoundTrips = withZones(view, t.Tracker, status.PeerRoundTrips)
 	missing, _ := s.member.ReplicaCounter().MissingAbilities(status)
 	node.MissingAbilities = missing.List()
 	if node.KeepsLeases {
 		node.LeaseLeftMs = monitor.MillisUntil(t.Tracker.LeaseEnd(status.ID), time.Now())
 	}
 	return node
+}
+
+// withZones returns a copy of the round trips to registered nodes, with their zones.
+func withZones(view state.View, tracker *heartbeat.Tracker, reported []*metasrvpb.PeerRoundTrip) (peers []*metasrvpb.PeerRoundTrip) {
+	for _, p := range reported {
+		if peer, err := tracker.Node(view, metasrv.NodeID(p.GetNodeId()), time.Now()); err == nil {
+			zone := peer.Record.GetInfo().GetLabels()["zone"]
+			peers = append(peers, &metasrvpb.PeerRoundTrip{NodeId: p.GetNodeId(), RoundTripUs: p.GetRoundTripUs(), Zone: zone})
+		}
+	}
+	return peers
 }
 
 // toNode converts status to its API message, including the node's replica counts.
