@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"slices"
 	"strings"
@@ -50,6 +49,9 @@ type Config struct {
 	Pinger datanode.Pinger
 	// Routes replaces the Frontend's own route cache. The caller runs it.
 	Routes *client.RouteCache
+	// Zone is the frontend's zone. TryFollower prefers the datanodes that have it as their label
+	// "zone".
+	Zone string
 }
 
 // Frontend caches and watches routes, and reports failing requests to metasrv. It is safe for
@@ -63,6 +65,7 @@ type Frontend struct {
 	watching sync.WaitGroup
 	// sender names the frontend in an IncarnationStamp.
 	sender string
+	near   nearNodes
 
 	mu sync.Mutex
 	// refreshed has the tables whose routes were invalidated since refreshedSince.
@@ -85,6 +88,11 @@ func NewWithConfig(c *client.Client, cfg Config) *Frontend {
 	if f.routes == nil {
 		f.routes = client.NewRouteCache(c)
 		f.watching.Go(func() { _ = f.routes.Run(ctx) }) // without the watch, failed requests refresh routes
+	}
+	if cfg.Zone != "" {
+		f.near.timeouts = make(chan timedOut, maxQueuedTimeouts)
+		f.watching.Go(func() { f.watchZones(ctx) })
+		f.watching.Go(func() { f.watchTimeouts(ctx) })
 	}
 	f.watching.Go(func() { f.reportFailures(ctx) })
 	return f
@@ -156,26 +164,6 @@ func (f *Frontend) Route(ctx context.Context, table metasrv.TableName) (route *c
 		return nil, err
 	})
 	return route, err
-}
-
-// TryFollower makes one attempt to send a request to a random follower of the region that has key.
-// It returns client.ErrRegionUnavailable if there is none.
-func (f *Frontend) TryFollower(ctx context.Context, table metasrv.TableName, key []partition.Value, send SchemaSender) error {
-	route, err := f.routes.Get(ctx, table)
-	if err != nil {
-		return err
-	}
-	region, err := regionOf(route, key)
-	if err != nil {
-		return err
-	}
-	if len(region.Followers) == 0 {
-		return client.ErrRegionUnavailable.With("region %s has no follower", region.ID)
-	}
-	follower := region.Followers[rand.IntN(len(region.Followers))]
-	to := f.RouteTo(region, follower)
-	to.SchemaVersion = schema.Version(route.Schema)
-	return send(ctx, peerOf(follower), to, route.Schema)
 }
 
 func (f *Frontend) do(ctx context.Context, table metasrv.TableName, find func(*client.TableRoute) (*client.Region, error), send SchemaSender) error {

@@ -1,6 +1,7 @@
 package replicated
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -41,12 +42,22 @@ type Client struct {
 	readThrottle, writeThrottle *throttle
 }
 
-// NewClient returns a Client. options apply to the connections to datanodes.
+// NewClient returns a Client. options apply to the connections to datanodes. The client's zone is
+// the label "zone" in METASRV_NODE_LABELS. Config.NewClient also takes it from flags and fields.
 func NewClient(cfg client.Config, options ...grpc.DialOption) (*Client, error) {
-	return newClient(cfg, options, len(options) == 0)
+	var own Config
+	own.Metasrv = cfg
+	own.DialOptions = options
+	return own.NewClient()
 }
 
-func newClient(cfg client.Config, options []grpc.DialOption, streamWrites bool) (*Client, error) {
+// zone returns the label "zone" that a datanode with this configuration would have, or "".
+func (c *Config) zone() string {
+	completed, _ := c.Startup.WithEnvironment(c.Labels) // only a datanode needs valid labels
+	return cmp.Or(completed.Labels["zone"], c.Labels["zone"])
+}
+
+func newClient(cfg client.Config, options []grpc.DialOption, streamWrites bool, zone string) (*Client, error) {
 	c, err := client.New(cfg)
 	if err != nil {
 		return nil, err
@@ -56,7 +67,7 @@ func newClient(cfg client.Config, options []grpc.DialOption, streamWrites bool) 
 		streamMethod = datanodepb.Datanode_WriteStream_FullMethodName
 	}
 	return &Client{
-		metasrv: c, frontend: frontend.NewWithConfig(c, frontend.Config{Pinger: nodes}), nodes: nodes, clocks: &nodeClocks{},
+		metasrv: c, frontend: frontend.NewWithConfig(c, frontend.Config{Pinger: nodes, Zone: zone}), nodes: nodes, clocks: &nodeClocks{},
 		writes:       callstream.NewClient(datanodepb.Datanode_Write_FullMethodName, streamMethod, sendTimeout),
 		readThrottle: &throttle{}, writeThrottle: &throttle{}, backups: tablebackup.New(c, options...),
 	}, nil
@@ -166,9 +177,11 @@ func (c *Client) ReadWithSchema(ctx context.Context, table, key string, encode E
 // followerTimeout is how long ReadFromFollower waits before it asks the leader.
 const followerTimeout = time.Second
 
-// ReadFromFollower is like Read, but asks a random follower first. That relieves the leader, and
-// works during a failover. It is not linearizable: a follower that has not noticed its removal from
-// the in-sync set returns old values.
+// ReadFromFollower is like Read, but asks a follower first. That relieves the leader, and works
+// during a failover. It is not linearizable: a follower that has not noticed its removal from the
+// in-sync set returns old values.
+//
+// It prefers the followers in the client's zone: see NewClient and frontend.Frontend.TryFollower.
 func (c *Client) ReadFromFollower(ctx context.Context, table, key string, query []byte) (value []byte, err error) {
 	limited, cancel := context.WithTimeout(ctx, followerTimeout)
 	defer cancel()

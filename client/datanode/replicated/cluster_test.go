@@ -151,7 +151,7 @@ func (c *cluster) runWithNodes(test func(t *testing.T, c *cluster)) {
 	}()
 	own := c.clientConfig(c.net.Host(frontendHost))
 	var err error
-	c.Client, err = newClient(own, own.DialOptions, true)
+	c.Client, err = newClient(own, own.DialOptions, true, "")
 	c.must(err)
 	defer c.Close()
 	test(c.t, c)

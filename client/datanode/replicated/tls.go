@@ -34,7 +34,8 @@ func (c *Config) RegisterTLSFlags(flags *flag.FlagSet) {
 	flags.BoolVar(&c.TLS.AllowPlaintext, "allow-plaintext", c.TLS.AllowPlaintext, "also accept callers and datanodes without TLS, during a switch to TLS")
 }
 
-// NewClient returns a Client that uses c.Metasrv, c.DialOptions, c.StreamWrites and c.TLS.
+// NewClient returns a Client that uses c.Metasrv, c.DialOptions, c.StreamWrites and c.TLS. Its zone
+// is the label "zone" in c.Startup.Labels (the flag -labels), c.Labels or METASRV_NODE_LABELS.
 func (c *Config) NewClient() (*Client, error) {
 	own := *c
 	if own.TLS != (TLSConfig{}) {
@@ -42,7 +43,7 @@ func (c *Config) NewClient() (*Client, error) {
 			return nil, err
 		}
 	}
-	return newClient(own.Metasrv, own.DialOptions, c.StreamWrites || len(c.DialOptions) == 0)
+	return newClient(own.Metasrv, own.DialOptions, c.StreamWrites || len(c.DialOptions) == 0, c.zone())
 }
 
 // secureDatanode applies c.TLS to all connections of a datanode.
