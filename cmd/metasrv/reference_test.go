@@ -27,7 +27,9 @@ import (
 	"github.com/metasrv/metasrv/client/clienttest"
 	"github.com/metasrv/metasrv/internal/devtools/membertest"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/memnet"
+	"github.com/metasrv/metasrv/server"
 )
 
 var update = flag.Bool("update", false, "rewrite the tables in docs/reference.md")
@@ -105,13 +107,16 @@ func flagRows(t *testing.T) string {
 // in package server fails: it compares the reference with the registry.
 func metricRows(t *testing.T) string {
 	t.Helper()
-	host, ca := new(memnet.Net).Host("127.0.0.1"), certstest.New(t)
+	var network memnet.Net
+	network.Delay("127.0.0.1", "127.0.0.1", 10*time.Microsecond) // a round trip of 0 is unknown
+	host, ca := network.Host("127.0.0.1"), certstest.New(t)
 	cfg := devConfig()
 	cfg.DataDir, cfg.Logger = t.TempDir(), slog.New(slog.DiscardHandler)
 	cfg.Network, cfg.Listen = host, host.Listen
 	cfg.TLS, cfg.Auth, cfg.Backups.To = ca.Member(cfg.NodeID), true, t.TempDir()
 	cfg.RegionLease, cfg.LoadWindow = time.Hour, 10*time.Second
 	cfg.Limits.RequestRate = 1 // the member refuses some requests, which the client retries
+	startFollower(t, &cfg, host, ca)
 	s := membertest.Start(t, cfg)
 	admin := ca.Client("ann", "admin")
 	c := membertest.Connect(t, s, client.Config{TLS: admin, DialOptions: []grpc.DialOption{grpc.WithContextDialer(host.Dial)}})
@@ -120,6 +125,19 @@ func metricRows(t *testing.T) string {
 	startEmptyDatanode(t, c, 3)
 	time.Sleep(3 * time.Minute) // simulated: the scheduler checks the rules and measures the load
 	return scrapeRows(t, host, s.HTTPAddr(), admin)
+}
+
+// startFollower starts a second member that never leads, and adds it to the leader's settings.
+func startFollower(t *testing.T, leader *server.Config, host *memnet.Host, ca *certstest.CA) {
+	t.Helper()
+	cfg := membertest.Config(t, host, "127.0.0.1")
+	leader.RaftAddr = "127.0.0.1:4"
+	leader.InitialCluster = []raftfsm.Server{{ID: leader.NodeID, RaftAddr: leader.RaftAddr}, {ID: cfg.NodeID, RaftAddr: cfg.RaftAddr}}
+	cfg.InitialCluster = leader.InitialCluster
+	cfg.TLS = ca.Member(cfg.NodeID)
+	cfg.Auth = true
+	cfg.LeaderPriority = new(uint32(0))
+	membertest.Open(t, cfg)
 }
 
 // causeFaults creates a region that violates a placement rule, and stops its datanode. The region
@@ -156,7 +174,8 @@ func startEmptyDatanode(t *testing.T, c *client.Client, id uint64) {
 		},
 		Keeper: client.NewRegionKeeper(),
 		Collect: func(context.Context) (client.HeartbeatReport, error) {
-			return client.HeartbeatReport{NodeStat: &metasrvpb.NodeStat{Rcus: 100}}, nil
+			health := &metasrvpb.HealthReport{RoundTrips: []*metasrvpb.PeerRoundTrip{{NodeId: 2, RoundTripUs: 200}}}
+			return client.HeartbeatReport{NodeStat: &metasrvpb.NodeStat{Rcus: 100}, Health: health}, nil
 		},
 		OnInstruction: func(context.Context, *metasrvpb.Instruction) error { return nil },
 	})

@@ -89,6 +89,8 @@ const (
 	MemberLink_STATE_LOSSY MemberLink_State = 2
 	// Pings get no responses.
 	MemberLink_STATE_DOWN MemberLink_State = 3
+	// Pings pass, but the entries of the metasrv leader don't, as when large packets are dropped.
+	MemberLink_STATE_STALLED MemberLink_State = 4
 )
 
 // Enum value maps for MemberLink_State.
@@ -98,12 +100,14 @@ var (
 		1: "STATE_UP",
 		2: "STATE_LOSSY",
 		3: "STATE_DOWN",
+		4: "STATE_STALLED",
 	}
 	MemberLink_State_value = map[string]int32{
 		"STATE_UNSPECIFIED": 0,
 		"STATE_UP":          1,
 		"STATE_LOSSY":       2,
 		"STATE_DOWN":        3,
+		"STATE_STALLED":     4,
 	}
 )
 
@@ -854,12 +858,12 @@ type Member struct {
 	SilentMs uint64 `protobuf:"varint,8,opt,name=silent_ms,json=silentMs,proto3" json:"silent_ms,omitempty"`
 	// The member's --zone. Absent if it has none, and below cluster version 6.
 	Zone *string `protobuf:"bytes,20,opt,name=zone,proto3,oneof" json:"zone,omitempty"`
-	// The member's links to the other members, sorted by id. Only the metasrv leader tells the links of
-	// other members. Empty for a silent member, and for releases up to 0.4.0.
+	// The member's links to the other members, sorted by id. Empty if the responding member doesn't
+	// reach it, and for releases up to 0.4.0.
 	Links []*MemberLink `protobuf:"bytes,15,rep,name=links,proto3" json:"links,omitempty"`
 	// The round trip in which the member reaches a majority of the voters, in microseconds. As the
 	// metasrv leader, it needs at least this time for a write. 0 if it is unknown, if the member is no
-	// voter or the only one, or if too many of its links are down.
+	// voter or the only one, or if too many of its links are down or stalled.
 	MajorityRoundTripUs uint64 `protobuf:"varint,16,opt,name=majority_round_trip_us,json=majorityRoundTripUs,proto3" json:"majority_round_trip_us,omitempty"`
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
@@ -1109,18 +1113,19 @@ const file_metasrv_v1_header_proto_rawDesc = "" +
 	"\x04zone\x18\x14 \x01(\tH\x00R\x04zone\x88\x01\x01\x12,\n" +
 	"\x05links\x18\x0f \x03(\v2\x16.metasrv.v1.MemberLinkR\x05links\x123\n" +
 	"\x16majority_round_trip_us\x18\x10 \x01(\x04R\x13majorityRoundTripUsB\a\n" +
-	"\x05_zone\"\xd0\x01\n" +
+	"\x05_zone\"\xe3\x01\n" +
 	"\n" +
 	"MemberLink\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\tR\bmemberId\x12\"\n" +
 	"\rround_trip_us\x18\x02 \x01(\x04R\vroundTripUs\x122\n" +
-	"\x05state\x18\x03 \x01(\x0e2\x1c.metasrv.v1.MemberLink.StateR\x05state\"M\n" +
+	"\x05state\x18\x03 \x01(\x0e2\x1c.metasrv.v1.MemberLink.StateR\x05state\"`\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bSTATE_UP\x10\x01\x12\x0f\n" +
 	"\vSTATE_LOSSY\x10\x02\x12\x0e\n" +
 	"\n" +
-	"STATE_DOWN\x10\x03*Z\n" +
+	"STATE_DOWN\x10\x03\x12\x11\n" +
+	"\rSTATE_STALLED\x10\x04*Z\n" +
 	"\tReadLevel\x12\x1a\n" +
 	"\x16READ_LEVEL_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17READ_LEVEL_LINEARIZABLE\x10\x01\x12\x14\n" +

@@ -1,32 +1,14 @@
 package member
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/metasrv/metasrv/internal/roundtrip"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/raftfsm"
 )
 
-// OwnLinks returns this member's links to the other members. It is empty for a simulated node.
-func (m *Member) OwnLinks() []*metasrvpb.MemberLink {
-	if node, ok := m.Node.(interface{ Links() []*peerpb.Link }); ok {
-		return linkInfos(node.Links())
-	}
-	return nil
-}
-
-// linksOf returns the links of any member. Only the metasrv leader knows those of other members.
-func (m *Member) linksOf(other raftfsm.Member) []*metasrvpb.MemberLink {
-	if other.Record.GetId() == m.ID() {
-		return m.OwnLinks()
-	}
-	return linkInfos(other.Report.GetLinks())
-}
-
-// linkInfos converts links to API messages, sorted by id.
+// linkInfos converts links to API messages.
 func linkInfos(links []*peerpb.Link) (infos []*metasrvpb.MemberLink) {
 	for _, l := range links {
 		info := &metasrvpb.MemberLink{MemberId: l.GetMemberId(), RoundTripUs: l.GetRoundTripUs()}
@@ -35,6 +17,8 @@ func linkInfos(links []*peerpb.Link) (infos []*metasrvpb.MemberLink) {
 			info.State = metasrvpb.MemberLink_STATE_UP
 		case peerpb.LinkState_LINK_STATE_LOSSY:
 			info.State = metasrvpb.MemberLink_STATE_LOSSY
+		case peerpb.LinkState_LINK_STATE_STALLED:
+			info.State = metasrvpb.MemberLink_STATE_STALLED
 		case peerpb.LinkState_LINK_STATE_DOWN:
 			info.State = metasrvpb.MemberLink_STATE_DOWN
 			info.RoundTripUs = 0
@@ -42,7 +26,6 @@ func linkInfos(links []*peerpb.Link) (infos []*metasrvpb.MemberLink) {
 		}
 		infos = append(infos, info)
 	}
-	slices.SortFunc(infos, func(a, b *metasrvpb.MemberLink) int { return cmp.Compare(a.GetMemberId(), b.GetMemberId()) })
 	return infos
 }
 
@@ -55,8 +38,8 @@ func majorityRoundTrip(from *metasrvpb.Member, members []*metasrvpb.Member) uint
 			continue
 		}
 		voters++
-		if us := roundtrip.Link(from, to).GetRoundTripUs(); us > 0 {
-			reached = append(reached, us)
+		if l := roundtrip.Link(from, to); l.GetRoundTripUs() > 0 && l.GetState() != metasrvpb.MemberLink_STATE_STALLED {
+			reached = append(reached, l.GetRoundTripUs())
 		}
 	}
 	needed := voters / 2 // the member's own vote completes the majority

@@ -24,6 +24,7 @@ func TestMajorityRoundTrip(t *testing.T) {
 		"four voters":          {true, []peer{{true, 90, up}, {true, 2, up}, {true, 30, up}}, 30},
 		"five voters":          {true, []peer{{true, 90, up}, {true, 2, up}, {true, 30, lossy}, {true, 80, up}}, 30},
 		"the near one is down": {true, []peer{{true, 90, up}, {true, 2, down}}, 90},
+		"a stalled link":       {true, []peer{{true, 90, up}, {true, 2, peerpb.LinkState_LINK_STATE_STALLED}}, 90},
 		"both are down":        {true, []peer{{true, 90, down}, {true, 2, down}}, 0},
 		"a near non-voter":     {true, []peer{{true, 90, up}, {true, 80, up}, {false, 1, up}}, 80},
 		"the only voter":       {true, []peer{{false, 1, up}}, 0},

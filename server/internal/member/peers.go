@@ -22,7 +22,7 @@ func (m *Member) MemberInfos() []*metasrvpb.Member {
 		info := memberInfo(other.Record)
 		info.Voter, info.Leader = other.Voter, other.Leader
 		info.SilentMs = uint64(other.Silent.Milliseconds())
-		info.Links = m.linksOf(other)
+		info.Links = linkInfos(other.Links)
 		members = append(members, info)
 	}
 	for _, info := range members {

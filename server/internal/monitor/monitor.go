@@ -38,7 +38,6 @@ type Member interface {
 	MemberInfos() []*metasrvpb.Member
 	Members() []raftfsm.Member
 	NotLeaderError() error
-	OwnLinks() []*metasrvpb.MemberLink
 	PauseReason(view state.View) string
 	Reachability() *reach.Tracker
 	PeerStatus() raftfsm.PeerStatus

@@ -98,5 +98,9 @@ func (c *nodeCollector) Collect(out chan<- prometheus.Metric) {
 	if age, known := c.node.Age(); known {
 		out <- prometheus.MustNewConstMetric(stateAgeDesc, prometheus.GaugeValue, age.Seconds())
 	}
-	collectLinks(out, c.node.OwnLinks())
+	for _, m := range c.node.MemberInfos() {
+		if m.GetId() == c.node.ID() {
+			collectLinks(out, m.GetLinks())
+		}
+	}
 }

@@ -18,7 +18,7 @@ var (
 	memberRoundTripDesc = prometheus.NewDesc("metasrv_member_round_trip_seconds",
 		"Round trip from this member to another member. Absent while it is unknown, or the link is down.", []string{"member"}, nil)
 	memberLinkDesc = prometheus.NewDesc("metasrv_member_link",
-		"1 for the state of this member's link to another member (up, lossy or down), else 0.", []string{"member", "state"}, nil)
+		"1 for the state of this member's link to another member (up, lossy, stalled or down), else 0.", []string{"member", "state"}, nil)
 	nodeRoundTripDesc = newClusterMetricDesc("node_round_trip_seconds",
 		"Median round trip from the nodes of a zone to the metasrv leader, for the first 16 zones by name.", "zone")
 	zoneRoundTripDesc = newClusterMetricDesc("zone_round_trip_seconds",
@@ -26,7 +26,8 @@ var (
 )
 
 var linkStateLabels = map[metasrvpb.MemberLink_State]string{
-	metasrvpb.MemberLink_STATE_UP: "up", metasrvpb.MemberLink_STATE_LOSSY: "lossy", metasrvpb.MemberLink_STATE_DOWN: "down",
+	metasrvpb.MemberLink_STATE_UP: "up", metasrvpb.MemberLink_STATE_LOSSY: "lossy",
+	metasrvpb.MemberLink_STATE_STALLED: "stalled", metasrvpb.MemberLink_STATE_DOWN: "down",
 }
 
 func microsToSeconds(us uint64) float64 { return float64(us) / 1e6 }

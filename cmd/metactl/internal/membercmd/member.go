@@ -26,7 +26,7 @@ const listHelp = `Lists the members of the cluster. If they report their round t
   MAJORITY-RTT  the round trip to a majority of the voters. A write takes at least
                 this time while the member leads
   LINKS         the round trip to each member, in the order of the rows. A link may
-                also be lossy or down`
+                also be lossy, stalled or down`
 
 // New returns the command "metactl member".
 func New(env *ctl.Env) *cobra.Command {
@@ -118,6 +118,8 @@ func linkText(l *metasrvpb.MemberLink) string {
 		return "down"
 	case metasrvpb.MemberLink_STATE_LOSSY:
 		return roundtrip.Format(l.GetRoundTripUs()) + "(lossy)"
+	case metasrvpb.MemberLink_STATE_STALLED:
+		return roundtrip.Format(l.GetRoundTripUs()) + "(stalled)"
 	default:
 		return roundtrip.Format(l.GetRoundTripUs())
 	}
