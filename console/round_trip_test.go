@@ -22,7 +22,7 @@ func (d *distantAPI) Invoke(ctx context.Context, method string, request, reply a
 	switch resp := reply.(type) {
 	case *metasrvpb.ListMembersResponse:
 		resp.Members = []*metasrvpb.Member{
-			{Id: "m1", Leader: true, MajorityRoundTripUs: 31_000},
+			{Id: "m1", Leader: true, MajorityRoundTripUs: 31_000, Links: []*metasrvpb.MemberLink{{MemberId: "m2"}}},
 			{Id: "m2", Links: []*metasrvpb.MemberLink{
 				{MemberId: "m1", RoundTripUs: 32_000, State: metasrvpb.MemberLink_STATE_LOSSY}, {MemberId: "m3", State: metasrvpb.MemberLink_STATE_DOWN},
 			}},
