@@ -10,6 +10,7 @@ import (
 
 	"github.com/metasrv/metasrv/client/datanode/replicated"
 	"github.com/metasrv/metasrv/internal/devtools/disputed"
+	"github.com/metasrv/metasrv/internal/devtools/keyhistory"
 	"github.com/metasrv/metasrv/internal/devtools/kitcluster"
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
@@ -30,7 +31,7 @@ const (
 type frontend struct {
 	id      int
 	db      *replicated.Client
-	history *history
+	history *keyhistory.History
 	random  *rand.Rand
 	// With disputes, two thirds of the values are disputed, and cold values are small.
 	disputes bool
@@ -59,22 +60,22 @@ func (f *frontend) useHotKey(ctx context.Context, unique string) {
 	// Some clients give up early, and others retry through a whole failover.
 	ctx, cancel := context.WithTimeout(ctx, 300*time.Millisecond<<(f.id%6))
 	defer cancel()
-	key := f.history.keyOf(f.random.IntN(hotKeys))
+	key := f.history.KeyOf(f.random.IntN(hotKeys))
 	switch draw := f.random.IntN(10); {
 	case draw < 1:
-		f.write(ctx, key, operation{kind: remove})
+		f.write(ctx, key, keyhistory.Operation{Kind: keyhistory.Delete})
 	case draw < 3:
-		f.write(ctx, key, operation{kind: put, value: unique})
+		f.write(ctx, key, keyhistory.Operation{Kind: keyhistory.Put, Value: unique})
 	case draw < 6 && *withCompareAndSet:
 		if old, err := f.read(ctx, key); err == nil {
-			f.write(ctx, key, operation{kind: compareAndSet, old: old, value: unique})
+			f.write(ctx, key, keyhistory.Operation{Kind: keyhistory.CompareAndSet, Old: old, Value: unique})
 		}
 	default:
 		f.read(ctx, key)
 	}
 }
 
-func (f *frontend) coldKey() string { return f.history.keyOf(hotKeys + f.random.IntN(coldKeys)) }
+func (f *frontend) coldKey() string { return f.history.KeyOf(hotKeys + f.random.IntN(coldKeys)) }
 
 func (f *frontend) useColdKey(ctx context.Context, unique string) error {
 	key := f.coldKey()
@@ -85,43 +86,43 @@ func (f *frontend) useColdKey(ctx context.Context, unique string) error {
 	if _, err := f.read(ctx, key); err != nil {
 		return err
 	}
-	return f.write(ctx, key, operation{kind: put, value: string(value)})
+	return f.write(ctx, key, keyhistory.Operation{Kind: keyhistory.Put, Value: string(value)})
 }
 
 func (f *frontend) read(ctx context.Context, key string) (string, error) {
-	began := f.history.tick()
+	began := f.history.Tick()
 	value, err := f.db.Read(ctx, kitcluster.Table, key, nil)
-	if result := outcomeOf(err); result != unknown {
-		f.history.record(f.id, key, began, operation{kind: get, value: shorten(string(value)), outcome: result})
+	if result := outcomeOf(err); result != keyhistory.Unknown {
+		f.history.Record(f.id, key, began, keyhistory.Operation{Kind: keyhistory.Get, Value: shorten(string(value)), Outcome: result})
 	}
 	return string(value), err
 }
 
-func (f *frontend) write(ctx context.Context, key string, op operation) error {
-	request := op.value
-	if op.kind == compareAndSet {
-		request = "\xff" + op.old + "\xff" + op.value
+func (f *frontend) write(ctx context.Context, key string, op keyhistory.Operation) error {
+	request := op.Value
+	if op.Kind == keyhistory.CompareAndSet {
+		request = "\xff" + op.Old + "\xff" + op.Value
 	}
 	var dataVersion uint32
-	if f.disputes && disputed.IsDisputed(op.value) && f.id%4 == 1 {
+	if f.disputes && disputed.IsDisputed(op.Value) && f.id%4 == 1 {
 		dataVersion = 2 // ErrDataVersion must leave no effect, either
 	}
-	f.history.writtenBytes.Add(int64(len(key) + len(request)))
-	began := f.history.tick()
+	f.history.WrittenBytes.Add(int64(len(key) + len(request)))
+	began := f.history.Tick()
 	_, err := f.db.WriteWithVersion(ctx, kitcluster.Table, key, []byte(request), dataVersion)
-	op.value, op.outcome = shorten(op.value), outcomeOf(err)
-	f.history.record(f.id, key, began, op)
+	op.Value, op.Outcome = shorten(op.Value), outcomeOf(err)
+	f.history.Record(f.id, key, began, op)
 	return err
 }
 
-func outcomeOf(err error) outcome {
+func outcomeOf(err error) keyhistory.Outcome {
 	switch {
 	case err == nil:
-		return succeeded
+		return keyhistory.Succeeded
 	case errors.Is(err, replicated.ErrRefused), errors.Is(err, replicated.ErrDataVersion):
-		return refused
+		return keyhistory.Refused
 	}
-	return unknown
+	return keyhistory.Unknown
 }
 
 // shorten replaces a large value by its checksum.

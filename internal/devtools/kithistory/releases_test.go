@@ -19,6 +19,7 @@ import (
 
 	"github.com/metasrv/metasrv/client/datanode/replicated"
 	"github.com/metasrv/metasrv/internal/devtools/disputed"
+	"github.com/metasrv/metasrv/internal/devtools/keyhistory"
 	"github.com/metasrv/metasrv/internal/devtools/kitcluster"
 	"github.com/metasrv/metasrv/internal/devtools/seed"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -56,7 +57,7 @@ func TestReleases(t *testing.T) {
 					random := rand.New(rand.NewPCG(first+round, stream))
 					t.Run(gate+"/"+kind, func(t *testing.T) {
 						t.Parallel()
-						r := &releasesRun{run: &run{t: t, random: random, history: newHistory(), disputes: true}, gated: gate == "gated", lowest: 1}
+						r := &releasesRun{run: &run{t: t, random: random, history: keyhistory.New(), disputes: true}, gated: gate == "gated", lowest: 1}
 						r.startKind(kind)
 						r.checkReleases()
 					})
@@ -81,7 +82,7 @@ func (r *releasesRun) startKind(kind string) {
 }
 
 func (r *releasesRun) checkReleases() {
-	defer r.history.check(r.t, r.Dir) // also if the cluster doesn't recover
+	defer r.history.Check(r.t, r.Dir) // also if the cluster doesn't recover
 	stopClients := r.startClients()
 	defer stopClients()
 	if r.gated {

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/devtools/keyhistory"
 	"github.com/metasrv/metasrv/internal/devtools/kitcluster"
 	"github.com/metasrv/metasrv/internal/devtools/seed"
 )
@@ -33,7 +34,7 @@ type run struct {
 	*kitcluster.Cluster
 	t       *testing.T
 	random  *rand.Rand
-	history *history
+	history *keyhistory.History
 	// disks is nil if the machine can't mount them.
 	disks []*disk
 	// disputes is true if the datanodes run package disputed.
@@ -41,7 +42,7 @@ type run struct {
 }
 
 func newRun(t *testing.T) *run {
-	return &run{t: t, random: rand.New(rand.NewPCG(seed.ForSingleRun(t), 0)), history: newHistory()}
+	return &run{t: t, random: rand.New(rand.NewPCG(seed.ForSingleRun(t), 0)), history: keyhistory.New()}
 }
 
 func must(t testing.TB, err error) {
@@ -57,7 +58,7 @@ func TestKitHistory(t *testing.T) {
 	}
 	r := newRun(t)
 	r.startCluster()
-	defer r.history.check(t, r.Dir) // also if the cluster doesn't recover
+	defer r.history.Check(t, r.Dir) // also if the cluster doesn't recover
 	stopClients := r.startClients()
 	defer stopClients()
 
@@ -70,7 +71,7 @@ func TestKitHistory(t *testing.T) {
 // readAllKeys adds a last read of each key to the history.
 func (r *run) readAllKeys() {
 	reader := &frontend{db: r.Client, history: r.history}
-	for _, key := range r.history.keys() {
+	for _, key := range r.history.Keys() {
 		_, err := reader.read(r.t.Context(), key)
 		must(r.t, err)
 	}
@@ -175,9 +176,9 @@ func (r *run) awaitProgress() {
 
 // progressFromNow returns a check that passes once want further writes are acknowledged.
 func (r *run) progressFromNow(want int64) func(context.Context) error {
-	before := r.history.acknowledgedWrites.Load()
+	before := r.history.AcknowledgedWrites.Load()
 	return func(context.Context) error {
-		if writes := r.history.acknowledgedWrites.Load() - before; writes < want {
+		if writes := r.history.AcknowledgedWrites.Load() - before; writes < want {
 			return fmt.Errorf("only %d writes were acknowledged since the last fault", writes)
 		}
 		return nil

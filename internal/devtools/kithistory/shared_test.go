@@ -19,6 +19,7 @@ import (
 	"github.com/metasrv/metasrv/client/datanode/shared"
 	"github.com/metasrv/metasrv/client/datanode/shared/s3"
 	kitfrontend "github.com/metasrv/metasrv/client/frontend"
+	"github.com/metasrv/metasrv/internal/devtools/keyhistory"
 	"github.com/metasrv/metasrv/internal/devtools/kitcluster"
 	"github.com/metasrv/metasrv/internal/devtools/storetest"
 	"github.com/metasrv/metasrv/internal/links"
@@ -93,7 +94,7 @@ func TestSharedStorage(t *testing.T) {
 			r := &sharedRun{run: newRun(t)}
 			r.Cluster, r.proxies = startSharedCluster(t, scenario.cfg, server, 0)
 			r.store = openStore(t, r.Store)
-			defer r.history.check(t, r.Dir)
+			defer r.history.Check(t, r.Dir)
 			scenario.run(r)
 			r.checkStoreAndPurge()
 		})
@@ -221,7 +222,9 @@ func (r *sharedRun) timeWrites(ctx context.Context, keys []string) time.Duration
 		writers.Go(func() {
 			loadgen.Sleep(ctx, drainWritePause*time.Duration(i)/time.Duration(len(keys)))
 			for n := 0; ; n++ {
-				timed(func() error { return f.write(r.t.Context(), key, operation{kind: put, value: fmt.Sprint(n)}) })
+				timed(func() error {
+					return f.write(r.t.Context(), key, keyhistory.Operation{Kind: keyhistory.Put, Value: fmt.Sprint(n)})
+				})
 				if !loadgen.Sleep(ctx, drainWritePause) {
 					return
 				}
@@ -270,7 +273,7 @@ func (r *sharedRun) drain() {
 	must(r.t, err)
 	filler := &frontend{db: r.Client, history: r.history}
 	for _, key := range first {
-		must(r.t, filler.write(r.t.Context(), key, operation{kind: put, value: string(loadgen.RandomValue(smallRegionBytes))}))
+		must(r.t, filler.write(r.t.Context(), key, keyhistory.Operation{Kind: keyhistory.Put, Value: string(loadgen.RandomValue(smallRegionBytes))}))
 	}
 	before := r.tableKeys()
 

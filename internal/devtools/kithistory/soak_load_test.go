@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/metasrv/metasrv/internal/devtools/keyhistory"
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
@@ -77,7 +78,7 @@ func (f *frontend) putAndDelete(ctx context.Context, n int) error {
 	if n%deleteEvery == 0 {
 		key := f.coldKey()
 		if _, err := f.read(ctx, key); err == nil {
-			f.write(ctx, key, operation{kind: remove})
+			f.write(ctx, key, keyhistory.Operation{Kind: keyhistory.Delete})
 		}
 	}
 	for attempt := 0; ; attempt++ {

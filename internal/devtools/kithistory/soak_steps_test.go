@@ -56,10 +56,10 @@ func (s *soak) stall(node int, bytes int64) {
 func (s *soak) measureAbsence(kind string, node int, bytes int64, miss func(node int, bytes int64)) {
 	must(s.t, s.AwaitInSync(s.t.Context()))
 	copiedBefore := s.meter.copied()
-	writtenBefore := s.history.writtenBytes.Load()
+	writtenBefore := s.history.WrittenBytes.Load()
 	miss(node, bytes)
 	must(s.t, s.AwaitInSync(s.t.Context()))
-	cost := absence{count: 1, missed: s.history.writtenBytes.Load() - writtenBefore, copied: s.meter.copied().minus(copiedBefore)}
+	cost := absence{count: 1, missed: s.history.WrittenBytes.Load() - writtenBefore, copied: s.meter.copied().minus(copiedBefore)}
 	s.absences[kind] = s.absences[kind].plus(cost)
 	s.logf("%s, datanode %d: %v", kind, node+1, cost)
 

@@ -123,7 +123,7 @@ func (s *soak) reportIfDue() {
 // report logs the figures since its previous call, and checks their bounds.
 func (s *soak) report() {
 	peak := s.checkUsage()
-	s.logf("%s written, %d tables; peak of a datanode: %v; all members: %v", inMB(s.history.writtenBytes.Load()), s.tables, peak, s.sampleHeaps())
+	s.logf("%s written, %d tables; peak of a datanode: %v; all members: %v", inMB(s.history.WrittenBytes.Load()), s.tables, peak, s.sampleHeaps())
 }
 
 // checkUsage checks and returns the peak usage of the datanodes since its previous call.
@@ -150,8 +150,8 @@ func (s *soak) checkHistory() {
 	s.requests.Lock()
 	defer s.requests.Unlock()
 	s.readAllKeys()
-	s.history.check(s.t, s.Dir)
-	for _, key := range s.history.truncate() {
+	s.history.Check(s.t, s.Dir)
+	for _, key := range s.history.Truncate() {
 		_, err := s.Client.Write(s.t.Context(), kitcluster.Table, key, nil)
 		must(s.t, err)
 	}
@@ -159,7 +159,7 @@ func (s *soak) checkHistory() {
 
 func (s *soak) summarize() {
 	s.peak = s.peak.max(s.meter.takePeak())
-	s.logf("SUMMARY: %s written, %d tables created", inMB(s.history.writtenBytes.Load()), s.tables)
+	s.logf("SUMMARY: %s written, %d tables created", inMB(s.history.WrittenBytes.Load()), s.tables)
 	s.logf("SUMMARY: peak of a datanode: %v. The disk has %s, and the log may have %s", s.peak, inMB(soakDiskBytes), inMB(s.logLimit))
 	for _, kind := range []string{shortAbsence, slowFollower, longAbsence} {
 		if sum, ok := s.absences[kind]; ok {

@@ -21,7 +21,7 @@ func TestUpgradeOnSharedStorage(t *testing.T) {
 	}
 	r := &sharedRun{run: newRun(t)}
 	r.startRelease()
-	defer r.history.check(t, r.Dir)
+	defer r.history.Check(t, r.Dir)
 	stopClients := r.startClients()
 	defer stopClients()
 
