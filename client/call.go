@@ -123,6 +123,7 @@ func (c *Client) runWithRetries(ctx context.Context, k *unaryCall) error {
 			return k.finalError(ctx, err, retryDecision{action: giveUp})
 		}
 		tokenChanges := c.token.changes.Load()
+		began := time.Now()
 		sent, err := c.sendAttempt(ctx, w.target, k)
 		if err == nil {
 			c.recordSuccess(k, w)
@@ -143,6 +144,9 @@ func (c *Client) runWithRetries(ctx context.Context, k *unaryCall) error {
 			return k.finalError(ctx, err, v)
 		}
 		member := w.target
+		if v.noResponse && ctx.Err() == nil && time.Since(began) >= minSilence {
+			c.probeOthers(ctx, member)
+		}
 		k.leaderUnreached = k.leaderUnreached || v.noResponse || v.action == followRedirect && c.members.isUnresponsive(v.leader)
 		if ctx.Err() != nil || !sleepContext(ctx, w.advanceAfterFailure(v)) {
 			// If this attempt only failed because ctx is done, report the previous attempt's error,

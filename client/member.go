@@ -37,6 +37,10 @@ type memberTracker struct {
 	cursor        int // round-robin index into endpoints followed by discovered
 	// health tracks the reachability of each address.
 	health map[string]addrHealth
+	// probing has the addresses whose probes are running, and probeResponded is closed at the first
+	// response to these probes.
+	probing        map[string]bool
+	probeResponded chan struct{}
 }
 
 // memberListVersion orders ListMembers responses, so that an old member list never replaces a newer
@@ -76,6 +80,8 @@ const (
 const (
 	rankReachable = iota
 	rankRecentlyFailed
+	// rankProbing is the rank of addresses that have not responded since another member was silent.
+	rankProbing
 	rankForeignCluster
 	// rankUnverified is the rank of discovered addresses that are untried or didn't respond last
 	// time. Calls use them only as a last resort. The client probes them in the background.
@@ -91,6 +97,7 @@ func newMemberTracker(cfg Config) *memberTracker {
 		requestRefresh: func() {},
 		endpoints:      cfg.Endpoints,
 		health:         map[string]addrHealth{},
+		probing:        map[string]bool{},
 	}
 }
 
@@ -100,6 +107,8 @@ func (m *memberTracker) rankLocked(i int, now time.Time) int {
 	c, known := m.health[m.addrLocked(i)]
 	configured := i < len(m.endpoints)
 	switch {
+	case m.probing[m.addrLocked(i)]:
+		return rankProbing
 	case !known && configured:
 		return rankReachable
 	case now.Before(c.foreignUntil):
