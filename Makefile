@@ -327,6 +327,23 @@ kit-history: pebble ## Check histories of examples/pebble under faults and power
 	$(KIT_HISTORY) -program $(BIN)/pebble
 	$(if $(ONLY),,$(MAKE) release-history)
 
+# The scenarios mostly wait, so several run at a time.
+ZONES = $(GO) test -count=1 -v -timeout $(1) -parallel 4 ./internal/devtools/zones -bin $(BIN) $(TESTFLAGS)
+
+.PHONY: zones-programs
+zones-programs:
+	@$(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/... ./examples/kv
+	$(GO) build -C examples/tsdb -ldflags "$(EXAMPLE_SOURCE)" -o $(BIN)/ ./cmd/tsdb ./internal/keyclient
+
+.PHONY: zones
+zones: zones-programs ## Run members, datanodes and clients on hosts in three zones, on a network that fails (ONLY=Flapping; needs root or user namespaces)
+	@$(call ZONES,15m) -run '$(ONLY)'
+
+.PHONY: long-zones
+long-zones: DURATION = 30m
+long-zones: zones-programs ## Check that 80 ms and 1 % loss between zones cause no election, failover or suspicion for DURATION (30m)
+	@$(call ZONES,0) -run '^TestDistanceAndLossDisturbNothing$$' -duration $(DURATION)
+
 .PHONY: release-history
 release-history: ## Check histories across upgrades, rollbacks and crashes of a program on the kit: a round for each minute of DURATION (ONLY=gated/engine)
 	@$(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/metasrv

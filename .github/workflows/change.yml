@@ -25,6 +25,8 @@ jobs:
           go-version-file: go.mod
           cache-dependency-path: '**/go.sum'
       - uses: mamba-org/setup-micromamba@v2 # installs MinIO and helm
+      - name: Allow the user namespaces of the test hosts
+        run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - name: .ci/run
         env:
           BEFORE: ${{ github.event.pull_request.base.sha || github.event.before }}

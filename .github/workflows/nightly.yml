@@ -48,6 +48,8 @@ jobs:
           check-latest: true
           cache-dependency-path: '**/go.sum'
       - uses: mamba-org/setup-micromamba@v2 # installs MinIO and helm
+      - name: Allow the user namespaces of the test hosts
+        run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - name: .ci/long ${{ matrix.stage }}
         env:
           STAGE: ${{ matrix.stage }}

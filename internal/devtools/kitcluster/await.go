@@ -99,6 +99,14 @@ func (c *Cluster) AwaitInSync(ctx context.Context) error {
 // CheckInSync returns nil if metasrv shows all replicas in sync.
 func (c *Cluster) CheckInSync(ctx context.Context) error {
 	regions, err := c.ListRegions(ctx)
+	if err != nil {
+		return err
+	}
+	return CheckRegions(regions, c.replicas())
+}
+
+// CheckRegions returns nil if each region has no problem, and that many replicas in sync.
+func CheckRegions(regions []*metasrvpb.RegionInfo, replicas int) error {
 	for _, region := range regions {
 		inSync := 0
 		for _, replica := range region.GetReplicas() {
@@ -106,9 +114,9 @@ func (c *Cluster) CheckInSync(ctx context.Context) error {
 				inSync++
 			}
 		}
-		if inSync < c.replicas() || region.GetProblem() != "" {
+		if inSync < replicas || region.GetProblem() != "" {
 			return fmt.Errorf("region %v has %d replicas in sync: %v", metasrv.RegionID(region.GetRegionId()), inSync, region)
 		}
 	}
-	return err
+	return nil
 }
