@@ -30,5 +30,6 @@ func MemberLinkFaulty(id string, others []string, state peerpb.LinkState) Proble
 	}
 	return rowOf("faulty_member_link").problem("the network between member %s and %s %s", id, nameAll("member", others, uint64(len(others))), fault).
 		ofMember(id).
-		inspect(advice, cmdListMembers)
+		inspect(advice, cmdListMembers).
+		run("After the repair, wait until the members have caught up", cmdAwaitCatchUp)
 }
