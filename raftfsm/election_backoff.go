@@ -17,8 +17,8 @@ import (
 //   - this member lost the leadership without a transfer, and a majority soon has a leader again;
 //   - the response to a pre-vote arrives after the election timeout, and there is still no leader.
 //
-// Each case needs a member that was slow but alive. So kills, transfers and a lost majority don't
-// count. election_fast.go always uses the configured timeout.
+// Each case needs a member that was slow but alive. So kills, transfers, cuts and a lost majority
+// don't count. election_fast.go always uses the configured timeout.
 //
 // The default timeout lets TCP retransmit one heartbeat between near members. Between far ones,
 // both the heartbeat and its retransmission take longer, so the timeout grows with the round trip.
@@ -45,6 +45,7 @@ type electionBackoff struct {
 	timing Timing
 	log    *slog.Logger
 	group  *raftGroup
+	links  *linkMonitor
 	// transfers counts the running transfers of this member's leadership.
 	transfers atomic.Int32
 
@@ -73,12 +74,13 @@ func (b *electionBackoff) observeRaft() {
 
 // observeLeader records a new leader, or the loss of the leader if id is empty.
 func (b *electionBackoff) observeLeader(id raft.ServerID) {
+	wasCut := b.links.wasCutFrom(id)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch {
 	case id == "" && b.transfers.Load() == 0:
 		b.lostLeader, b.lostAt = b.leader, time.Now()
-	case id != "" && b.hasJustLostLocked(raft.ServerID(b.id)):
+	case id != "" && !wasCut && b.hasJustLostLocked(raft.ServerID(b.id)):
 		b.countFalseTimeoutLocked()
 	}
 	b.leader = id
@@ -86,11 +88,11 @@ func (b *electionBackoff) observeLeader(id raft.ServerID) {
 
 // observePreVote records that a member has responded to a pre-vote.
 func (b *electionBackoff) observePreVote(from raft.ServerID, took time.Duration) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if took > b.timing.Election+2*maxElectionBackoff {
+	if took > b.timing.Election+2*maxElectionBackoff || b.links.wasCutFrom(from) {
 		return // the member was away, and no backoff would have waited for it
 	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	if b.hasJustLostLocked(from) || b.leader == "" && took > b.timeoutLocked() {
 		b.countFalseTimeoutLocked()
 	}

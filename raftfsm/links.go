@@ -130,7 +130,7 @@ func (lm *linkMonitor) ping(ctx context.Context, conn *peernet.Link, to raft.Ser
 		link.receivingAt = now
 	}
 	// A large transfer fills the queues of the network, and any leader would cause one.
-	link.meter.RecordResponse(now.Sub(began), connects || starved || pong.GetSaturated() || lm.group.mux.Intake().Saturated)
+	link.meter.RecordResponse(began, now, connects || starved || pong.GetSaturated() || lm.group.mux.Intake().Saturated)
 	if link.meter.NeedsSamples() {
 		return shortPingInterval
 	}
@@ -197,6 +197,14 @@ func (lm *linkMonitor) roundTripTo(id raft.ServerID) time.Duration {
 		return link.meter.RoundTrip()
 	}
 	return 0
+}
+
+// wasCutFrom reports whether the link to member id is cut, or was cut seconds ago.
+func (lm *linkMonitor) wasCutFrom(id raft.ServerID) bool {
+	lm.mu.Lock()
+	defer lm.mu.Unlock()
+	link := lm.links[id]
+	return link != nil && link.meter.WasCut()
 }
 
 // distanceOf returns how far member id is from a majority. For a member that reports no links, the

@@ -311,3 +311,44 @@ func TestHandoverPrefersTheMemberNearTheMajority(t *testing.T) {
 		}
 	}
 }
+
+// flap cuts a member off for 3 s of every 6 s, and calls check before each cut.
+func (c *cluster) flap(member, times int, check func()) {
+	for range times {
+		c.eachLink([]int{member}, c.net.Hold)
+		time.Sleep(3 * time.Second)
+		c.eachLink([]int{member}, c.net.Release)
+		time.Sleep(3 * time.Second)
+		check()
+	}
+}
+
+func TestLossyLeaderChoosesNoFlappingSuccessor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, apart(2*time.Millisecond))
+		at, leader := c.settledLeader()
+		flapping := (at + 1) % 3
+		c.flap(flapping, 1, func() {})
+		c.eachLink([]int{at}, func(from, to string) { c.net.Lose(from, to, 0.15) })
+		c.flap(flapping, 10, func() {
+			if asked := leader.links.successor.Load(); asked != nil {
+				t.Fatalf("the leader has stepped down for %s, while %s flaps", asked.to, c.servers[flapping].ID)
+			}
+		})
+	})
+}
+
+// The responses that arrive after a cut are late, but no member is slow.
+func TestCutsDoNotLengthenTheElectionTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, apart(2*time.Millisecond))
+		at, _ := c.settledLeader()
+		c.flap(at, 10, func() {
+			for _, n := range c.nodes {
+				if timeout := n.group.raft.ReloadableConfig().HeartbeatTimeout; timeout != n.cfg.Timing.Heartbeat {
+					t.Fatalf("%s has the timeout %s", n.cfg.MemberID, timeout)
+				}
+			}
+		})
+	})
+}

@@ -86,7 +86,7 @@ func (n *Node) wireLeadership(opened time.Time) {
 	}
 	n.steering.priority.Store(*cfg.LeaderPriority)
 	n.transferWatchdog = newTransferWatchdog(timing.Election, n.leader.proposeEmptyEntry, n.life.fail)
-	backoff := &electionBackoff{id: cfg.MemberID, timing: timing, log: n.log, group: n.group}
+	backoff := &electionBackoff{id: cfg.MemberID, timing: timing, log: n.log, group: n.group, links: n.links}
 	n.elections = &electionManager{
 		id: cfg.MemberID, timing: timing, network: cfg.Network, log: n.log, disk: n.storage.disk, self: n.self,
 		group: n.group, links: n.links, steering: n.steering, backoff: backoff,

@@ -82,7 +82,7 @@ func (ReadLevel) EnumDescriptor() ([]byte, []int) {
 type MemberLink_State int32
 
 const (
-	// The link has not been measured for long enough.
+	// The link has not worked for long enough, since its start or since a cut.
 	MemberLink_STATE_UNSPECIFIED MemberLink_State = 0
 	MemberLink_STATE_UP          MemberLink_State = 1
 	// Many pings take much longer than the round trip, as they do if packets are lost.

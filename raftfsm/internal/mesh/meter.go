@@ -27,6 +27,9 @@ const (
 	minPings = 3
 	// downAfter is how long all pings must fail before a link is down.
 	downAfter = 1500 * time.Millisecond
+	// settleTime is how long a link must work after a cut before it is up. So a link that flaps is
+	// never up.
+	settleTime = 5 * time.Second
 )
 
 // sample is the result of a ping. took is 0 if the ping has timed out.
@@ -43,6 +46,9 @@ type Meter struct {
 	// failingSince is the start of the first ping that has failed since the last response.
 	failingSince time.Time
 	down         bool
+	// cutAt is when a ping has last timed out while the link was down. It is zero again once the
+	// link has settled.
+	cutAt time.Time
 }
 
 // Fastest returns the shortest recent round trip, or 0 if there is none.
@@ -71,10 +77,14 @@ func (m *Meter) sortedTimes() (times []time.Duration) {
 	return times
 }
 
-// RecordResponse records a ping that got a response. If excused is set, something else than the
-// link may have delayed the ping, so a late one doesn't count.
-func (m *Meter) RecordResponse(took time.Duration, excused bool) {
+// RecordResponse records a ping that began at began, and got a response at now. If excused is set,
+// something else than the link may have delayed the ping, so a late one doesn't count.
+func (m *Meter) RecordResponse(began, now time.Time, excused bool) {
 	m.failingSince, m.down = time.Time{}, false
+	if now.Sub(m.cutAt) >= settleTime {
+		m.cutAt = time.Time{}
+	}
+	took := now.Sub(began)
 	s := sample{took: max(took, time.Microsecond)}
 	switch fastest := m.Fastest(); {
 	case excused || fastest == 0:
@@ -96,7 +106,13 @@ func (m *Meter) RecordFailure(began, now time.Time, timedOut bool) {
 		}
 	}
 	m.down = now.Sub(m.failingSince) >= downAfter
+	if m.down && timedOut {
+		m.cutAt = now
+	}
 }
+
+// WasCut reports whether the link is cut, or has not settled since. A refused connection is no cut.
+func (m *Meter) WasCut() bool { return !m.cutAt.IsZero() }
 
 func (m *Meter) add(s sample) {
 	m.window = append(m.window, s)
@@ -128,7 +144,7 @@ func (m *Meter) State() peerpb.LinkState {
 		return peerpb.LinkState_LINK_STATE_DOWN
 	case m.lossy:
 		return peerpb.LinkState_LINK_STATE_LOSSY
-	case len(m.window) < minPings:
+	case len(m.window) < minPings, m.WasCut():
 		return peerpb.LinkState_LINK_STATE_UNSPECIFIED
 	}
 	return peerpb.LinkState_LINK_STATE_UP

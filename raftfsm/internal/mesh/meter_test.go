@@ -17,9 +17,11 @@ func measure(pings string) *Meter {
 		began := now
 		switch ping {
 		case '.':
-			m.RecordResponse(30*time.Millisecond, false)
+			now = now.Add(30 * time.Millisecond)
+			m.RecordResponse(began, now, false)
 		case 'L', 'e':
-			m.RecordResponse(260*time.Millisecond, ping == 'e')
+			now = now.Add(260 * time.Millisecond)
+			m.RecordResponse(began, now, ping == 'e')
 		case 'T':
 			now = now.Add(time.Second)
 			m.RecordFailure(began, now, true)
@@ -47,7 +49,9 @@ func TestStateOfALink(t *testing.T) {
 		{"one timeout", "...T", peerpb.LinkState_LINK_STATE_UP},
 		{"cut", "...TT", peerpb.LinkState_LINK_STATE_DOWN},
 		{"stopped", "...RRRRRR", peerpb.LinkState_LINK_STATE_DOWN},
-		{"back after outages", "...TTTT.RRRR.TTTT.RRRR.", peerpb.LinkState_LINK_STATE_UP},
+		{"restarted", "...RRRRRRRR.", peerpb.LinkState_LINK_STATE_UP},
+		{"just back after cuts", "...TTTT.RRRR.TTTT.RRRR.", peerpb.LinkState_LINK_STATE_UNSPECIFIED},
+		{"settled after a cut", "...TTTT" + strings.Repeat(".", 170), peerpb.LinkState_LINK_STATE_UP},
 		{"repeated timeouts", "...T.T.T.", peerpb.LinkState_LINK_STATE_LOSSY},
 	} {
 		if got := measure(c.pings).State(); got != c.want {

@@ -27,7 +27,7 @@ const (
 type LinkState int32
 
 const (
-	// The link has not been measured for long enough.
+	// The link has not worked for long enough, since its start or since a cut.
 	LinkState_LINK_STATE_UNSPECIFIED LinkState = 0
 	LinkState_LINK_STATE_UP          LinkState = 1
 	// Many pings take much longer than the round trip, as they do if packets are lost.
