@@ -76,6 +76,7 @@ func (f *Follower) Progress() Progress {
 // startFollower starts to send the log to a replica. l.mu is held.
 func startFollower(l *leadership, core *leader.Follower) *Follower {
 	f := &Follower{l: l, core: core, id: core.ID(), wake: make(chan struct{}, 1)}
+	f.meter.IgnoresOtherResponses = true
 	f.ctx, f.cancel = context.WithCancel(transfer.WithMeter(l.ctx, &f.meter))
 	l.region.m.spawn(f.run)
 	return f

@@ -124,6 +124,9 @@ func (h *handler) HandleRPC(ctx context.Context, event stats.RPCStats) {
 		if c.meter != nil && !c.unary && !c.meter.Streams {
 			c.meter = nil
 		}
+		if c.meter != nil {
+			c.meter.awaitResponse()
+		}
 	case *stats.OutHeader:
 		h.conn.setSocket(event.LocalAddr, event.RemoteAddr)
 		if c.meter != nil {
@@ -159,8 +162,12 @@ func TraceHTTP(ctx context.Context, bodyBytes int) context.Context {
 		GotConn: func(info httptrace.GotConnInfo) {
 			c.setSocket(info.Conn.LocalAddr(), info.Conn.RemoteAddr())
 			c.responses.Store(0)
+			m.awaitResponse()
 			m.send(c, bodyBytes)
 		},
-		GotFirstResponseByte: func() { c.responses.Store(1) },
+		GotFirstResponseByte: func() {
+			c.responses.Store(1)
+			m.responded.Store(true)
+		},
 	})
 }

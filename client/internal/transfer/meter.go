@@ -16,6 +16,9 @@ const (
 	minPackets = 12
 	// turnBytes bounds what gRPC buffers and sends for one call before the next call has its turn.
 	turnBytes = 64 << 10
+	// maxBytesAhead bounds the responses that the peer's send buffer and the network can hold
+	// before the response of a call.
+	maxBytesAhead = 8 << 20
 )
 
 // Meter follows the calls of a context, which must not overlap. It is safe for concurrent use. The
@@ -23,8 +26,10 @@ const (
 type Meter struct {
 	// Streams makes the Meter follow the messages that streams send, too.
 	Streams bool
+	// IgnoresOtherResponses is for connections whose responses are too small to delay each other.
+	IgnoresOtherResponses bool
 
-	// responded is true once the response of a unary call has begun to arrive.
+	// responded is true once the response of the last unary call has begun to arrive.
 	responded atomic.Bool
 
 	mu sync.Mutex
@@ -38,6 +43,8 @@ type Meter struct {
 	sampled     bool
 	// sharers is the largest number of calls that the connection has had since the first sample.
 	sharers uint64
+	// bytesAhead counts the received bytes of other calls that have passed for progress.
+	bytesAhead uint64
 }
 
 type meterKey struct{}
@@ -59,10 +66,19 @@ func (m *Meter) Join(stream *Meter, bytes int) {
 	stream.mu.Lock()
 	c := stream.conn
 	stream.mu.Unlock()
+	m.awaitResponse()
 	m.begin(c, bytes)
 }
 
-// Responded reports whether the response of any unary call has begun to arrive.
+// awaitResponse notes that the wait for another response begins.
+func (m *Meter) awaitResponse() {
+	m.responded.Store(false)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.bytesAhead = 0
+}
+
+// Responded reports whether the response of the last unary call has begun to arrive.
 func (m *Meter) Responded() bool { return m.responded.Load() }
 
 // Leave ends the current call.
@@ -101,7 +117,7 @@ func (m *Meter) Advanced() bool {
 		m.sharers = 1
 	}
 	m.sharers = max(m.sharers, uint64(m.conn.calls.Load()))
-	if !m.isSending(now) && !m.isReceiving(now) {
+	if !m.isSending(now) && !m.countReceived(now) {
 		return false
 	}
 	m.last = now
@@ -116,9 +132,18 @@ func (m *Meter) isSending(now counters) bool {
 	return arrives && now.queued >= minBytes && now.acked < end
 }
 
-// isReceiving reports whether a response arrives. The call's own response may be behind it.
-func (m *Meter) isReceiving(now counters) bool {
-	return m.conn.responses.Load() > 0 && now.received >= m.last.received+minBytes
+// countReceived reports whether the call's response is arriving, or one that may be ahead of it. It
+// counts the bytes of other responses, so that a busy connection keeps no call alive.
+func (m *Meter) countReceived(now counters) bool {
+	bytes := now.received - m.last.received
+	if bytes < minBytes || m.conn.responses.Load() == 0 {
+		return false
+	}
+	if m.responded.Load() {
+		return true
+	}
+	m.bytesAhead += bytes
+	return !m.IgnoresOtherResponses && m.bytesAhead <= maxBytesAhead
 }
 
 // arrivedBytes returns the size of the request if it is large and the peer has all of it, or 0.

@@ -48,8 +48,9 @@ func (w *Watchdog) Start(timeout time.Duration, expire func()) {
 	})
 }
 
-// Reset starts a running Watchdog again, with another timeout.
+// Reset starts a running Watchdog again after a response, with another timeout.
 func (w *Watchdog) Reset(timeout time.Duration) {
+	w.awaitResponse()
 	w.timerMu.Lock()
 	defer w.timerMu.Unlock()
 	if !w.idleSince.IsZero() {

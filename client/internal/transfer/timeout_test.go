@@ -98,6 +98,7 @@ func TestAttempt(t *testing.T) {
 		"large request":          {"small", 1e6, nil, codes.OK, 10},
 		"large response":         {"large", 0, nil, codes.OK, 10},
 		"behind a backlog":       {"small", 0, upload, codes.OK, 11},
+		"behind responses":       {"small", 0, func(ctx context.Context, l *slowLink) { l.download(ctx) }, codes.OK, 2},
 		"hangs":                  {"hang", 0, nil, codes.DeadlineExceeded, 1},
 		"hangs beside an upload": {"hang", 0, upload, codes.DeadlineExceeded, 12},
 		"hangs after arrival":    {"hang", 1e6, nil, codes.DeadlineExceeded, 18},
@@ -128,6 +129,54 @@ func TestAttempt(t *testing.T) {
 			})
 		})
 	}
+}
+
+// download keeps large responses arriving until ctx is done.
+func (l *slowLink) download(ctx context.Context) {
+	for range 2 {
+		go func() {
+			for ctx.Err() == nil {
+				_ = l.call(ctx, "large", 0)
+			}
+		}()
+	}
+	time.Sleep(time.Second)
+}
+
+func TestResponsesOfOtherCallsKeepNoCallAlive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newSlowLink(t)
+		l.serveGRPC(t)
+		downloading, stop := context.WithCancel(t.Context())
+		defer stop()
+		l.download(downloading)
+		time.AfterFunc(10*time.Minute, stop)
+		ctx, cancel := WithSoftTimeout(t.Context(), 2*timeout)
+		defer cancel()
+		attempt, end := Attempt(ctx, timeout)
+		defer end()
+		began := time.Now()
+		_ = l.call(attempt, "hang", 0)
+		if took := time.Since(began); took > 90*time.Second {
+			t.Errorf("the call has ended after %s", took)
+		}
+	})
+}
+
+func TestMeterIgnoresOtherResponses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newSlowLink(t)
+		l.serveGRPC(t)
+		l.download(t.Context())
+		m := &Meter{IgnoresOtherResponses: true}
+		go func() { _ = l.call(WithMeter(t.Context(), m), "hang", 0) }()
+		for range 5 {
+			time.Sleep(time.Second)
+			if m.Advanced() {
+				t.Fatal("the call has advanced")
+			}
+		}
+	})
 }
 
 func TestDeadlineOfTheCallerEndsATransfer(t *testing.T) {
