@@ -56,6 +56,8 @@ type Follower struct {
 	// last advanced through the network.
 	transferredFor time.Duration
 	transferredAt  time.Time
+	// failures counts the requests that have failed since the follower has last stored more.
+	failures int
 }
 
 // ID returns the follower's replica id.
@@ -161,6 +163,7 @@ func (l *Leader) Receive(f *Follower, r Response, now Now) (again bool) {
 		// A failed probe leaves an in-sync follower electable, because it has missed nothing.
 		f.matchKnown = f.idle() && f.config.GetInSync()
 		f.stableFor = 0
+		f.failures++
 	}
 	if l.out.NewerEpoch == 0 && l.out.Resign == nil { // or else the requests end with the leadership
 		l.notify(now)
@@ -199,6 +202,7 @@ func (f *Follower) acknowledge(ack *datanodepb.Ack, at time.Time) (news bool) {
 	if match.Seq > f.match.Seq || match.Seq >= f.l.last {
 		f.stalledFor = 0
 		f.transferredFor = 0
+		f.failures = 0
 	}
 	f.match = match
 	f.matchKnown = true

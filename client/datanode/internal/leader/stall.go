@@ -15,6 +15,8 @@ const (
 	disconnectTimeout = 300 * time.Millisecond
 	// maxTransferTime is how long writes wait for a follower whose request keeps advancing.
 	maxTransferTime = 2 * time.Minute
+	// maxTransferRetries is how often a failed request may be repeated and still count as progress.
+	maxTransferRetries = 1
 	// ProbeInterval is how often one follower on each quiet node is probed, on at most maxProbes
 	// nodes.
 	ProbeInterval = time.Second
@@ -40,9 +42,10 @@ func (l *Leader) Tick(elapsed time.Duration, advice *metasrvpb.HealthAdvice) (st
 }
 
 // Transfer notes that the request to f has advanced through the network. So f has not stalled, and
-// the requests that wait for f get their time anew.
+// the requests that wait for f get their time anew. That doesn't hold if f keeps refusing the
+// request after it has arrived, as a follower with a full disk does.
 func (f *Follower) Transfer(now time.Time) {
-	if f.stalledFor <= maxTransferTime {
+	if f.stalledFor <= maxTransferTime && f.failures <= maxTransferRetries {
 		f.transferredFor = f.stalledFor
 		f.transferredAt = now
 	}
