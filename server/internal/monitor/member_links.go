@@ -54,10 +54,13 @@ func mostFaultyLinks(all, left []raftfsm.Member, state peerpb.LinkState) (worst 
 }
 
 // hasFaultyLink reports whether the link between two members is in the given state. A link to a
-// member that has failed is not faulty.
+// member that has failed, or that refuses the leader's log, is not faulty.
 func hasFaultyLink(all []raftfsm.Member, from, to raftfsm.Member, state peerpb.LinkState) bool {
 	if linkState(from, to) != state {
 		return false
+	}
+	if state == peerpb.LinkState_LINK_STATE_STALLED {
+		return !health.HasLogConflict(to.Report.GetProblems(), to.Record.GetId())
 	}
 	if state != peerpb.LinkState_LINK_STATE_DOWN || linkState(to, from) == state {
 		return true

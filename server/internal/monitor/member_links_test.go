@@ -1,10 +1,12 @@
 package monitor
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/health"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	"github.com/metasrv/metasrv/raftfsm"
 )
@@ -15,6 +17,16 @@ func addLinks(members []raftfsm.Member, text string) {
 		from := &members[link[0]-'a']
 		state := peerpb.LinkState(peerpb.LinkState_value["LINK_STATE_"+link[3:]])
 		from.Links = append(from.Links, &peerpb.Link{MemberId: link[1:2], State: state})
+	}
+}
+
+func TestMemberThatRefusesTheLogHasNoFaultyLink(t *testing.T) {
+	members := membersAt("10.0.0.1:3002", "10.0.0.2:3002", "10.0.0.3:3002")
+	addLinks(members, "ab=STALLED ba=UP")
+	conflict := health.LeaderLacksCommittedEntries("b", errors.New("entry 7 differs"))
+	members[1].Report = &peerpb.MemberReport{Problems: health.ToProtos([]health.Problem{conflict})}
+	if notices := linkNotices(&snapshot{members: members}); len(notices) > 0 {
+		t.Errorf("the notices are %v", notices)
 	}
 }
 
