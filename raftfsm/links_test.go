@@ -278,6 +278,23 @@ func TestLeadershipDoesNotCircle(t *testing.T) {
 			c.wantCalm(3 * time.Second)
 		}
 	})
+	simulated(t, "each leader responds late under its load", func(t *testing.T) {
+		c := newCluster(t, 3, func(c *cluster) { c.timing = c.timing.WithElection(2 * time.Second) })
+		busy, _ := c.settledLeader()
+		moves := 0
+		for range 120 {
+			c.loseAt(0.1, busy)
+			time.Sleep(time.Second)
+			if at, _ := c.leader(); at != busy {
+				c.loseAt(0, busy)
+				busy = at
+				moves++
+			}
+		}
+		if moves > 2 {
+			t.Errorf("the leadership has moved %d times", moves)
+		}
+	})
 	simulated(t, "a link of the preferred member comes and goes", func(t *testing.T) {
 		c := newCluster(t, 3)
 		at, leader := c.settledLeader()

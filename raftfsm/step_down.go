@@ -23,8 +23,8 @@ const (
 	minStallTime = 2 * time.Second
 	// stepDownCheckInterval is how often the leader checks whether it must step down.
 	stepDownCheckInterval = 100 * time.Millisecond
-	// yieldedSuccessorDelay is how much longer the leader stays if each possible successor has
-	// lately given up the leadership too.
+	// yieldedSuccessorDelay is how much longer a leader that can't commit stays if its successor
+	// has lately given up the leadership too.
 	yieldedSuccessorDelay = 3 * time.Second
 )
 
@@ -84,10 +84,20 @@ func (sd *stepDownMonitor) run(ctx context.Context) {
 			since = now
 		}
 		successor, found := sd.bestSuccessor()
-		if found && (!sd.hasYielded(successor) || now.Sub(since) >= yieldedSuccessorDelay) {
+		if found && sd.mayStepDownFor(successor, now.Sub(since)) {
 			sd.stepDown(ctx, campaignRequest{to: successor, term: term}, reason)
 		}
 	}
+}
+
+// mayStepDownFor reports whether the leader gives way to successor after it has waited that long.
+func (sd *stepDownMonitor) mayStepDownFor(successor raft.ServerID, waited time.Duration) bool {
+	if len(sd.stalledVoters()) > 0 {
+		return !sd.hasYielded(successor) || waited >= yieldedSuccessorDelay
+	}
+	// A leader's load can delay its pings as loss does, and that load follows the leadership. So a
+	// leader that still commits needs a successor that is known not to have yielded.
+	return sd.monitor.reportOf(successor).report != nil && !sd.hasYielded(successor)
 }
 
 // reasonToStepDown returns what is wrong with the links of the leader, or "".
