@@ -295,6 +295,30 @@ func TestLeadershipDoesNotCircle(t *testing.T) {
 			t.Errorf("the leadership has moved %d times", moves)
 		}
 	})
+	simulated(t, "a link comes and goes beside a member with priority 0", func(t *testing.T) {
+		c := newCluster(t, 3)
+		at, _ := c.settledLeader()
+		other := (at + 1) % 3
+		c.nodes[(at+2)%3].SetLeaderPriority(0)
+		flap := func(times int) {
+			for range times {
+				c.sever(at, other)
+				time.Sleep(10 * time.Second)
+				c.mend(at, other)
+				time.Sleep(10 * time.Second)
+			}
+		}
+		flap(2)
+		term := c.term()
+		flap(3)
+		if c.term() != term {
+			t.Errorf("the term went from %d to %d", term, c.term())
+		}
+		time.Sleep(time.Minute)
+		if now, _ := c.leader(); now != at && now != other {
+			t.Error("the member with priority 0 still leads after the link has recovered")
+		}
+	})
 	simulated(t, "a link of the preferred member comes and goes", func(t *testing.T) {
 		c := newCluster(t, 3)
 		at, leader := c.settledLeader()

@@ -42,6 +42,9 @@ const (
 	// transferRetryDelay is the pause after a failed attempt to hand over, because an attempt may
 	// stall writes.
 	transferRetryDelay = 5 * time.Second
+	// linkStabilizationTime is how long a leader with priority 0 waits for a member that has
+	// yielded, after that member's links have recovered.
+	linkStabilizationTime = time.Minute
 	// slowDiskProbeInterval is how often the leader proposes an empty entry to measure a slow disk
 	// again.
 	slowDiskProbeInterval = 10 * time.Second
@@ -64,6 +67,10 @@ type leaderCandidate struct {
 	eligible bool
 	// reachesMore is true if the member reaches more voters than the leader does.
 	reachesMore bool
+	// hasWorseLinks is true if the member's links are worse than the leader's. worseLinksAt is when
+	// that was last true in this term, or zero.
+	hasWorseLinks bool
+	worseLinksAt  time.Time
 	// distance is how far the member is from a majority.
 	distance time.Duration
 	// yielded is true if the member recently gave up the leadership for being slow or unreachable.
@@ -79,6 +86,11 @@ func hasLasted(since, now time.Time, minimum time.Duration) bool {
 
 func (c *leaderCandidate) hasSlowDisk(now time.Time) bool {
 	return hasLasted(c.slowSince, now, minSlowDiskDuration)
+}
+
+// mayFlap reports whether the member has yielded, and its links have only just recovered.
+func (c *leaderCandidate) mayFlap(now time.Time) bool {
+	return c.yielded && now.Sub(c.worseLinksAt) < linkStabilizationTime
 }
 
 // leaderCandidates lists all members as possible leaders. Element 0 is the current metasrv leader.
@@ -105,6 +117,10 @@ func (all leaderCandidates) updateHealth(previous leaderCandidates, now time.Tim
 		others, majority := all.voterLatenciesExcept(c.id)
 		c.eligibleSince = since(c.eligible, was.eligibleSince)
 		c.reachesMoreSince = since(c.reachesMore, was.reachesMoreSince)
+		c.worseLinksAt = was.worseLinksAt
+		if c.hasWorseLinks {
+			c.worseLinksAt = now
+		}
 		c.slowSince = since(len(c.writeLatencies) >= writeLatencySampleCount && isLatencyOutlier(slices.Min(c.writeLatencies), others, majority), was.slowSince)
 		suspect = suspect || len(c.writeLatencies) > 0 && !c.hasSlowDisk(now) && isLatencyOutlier(c.writeLatencies[len(c.writeLatencies)-1], others, majority)
 	}
@@ -137,7 +153,7 @@ func (all leaderCandidates) betterLeader(now time.Time) (id, why string) {
 		case best != nil && !c.isBetterThan(best):
 		case hasLasted(c.reachesMoreSince, now, minBrokenLinkDuration):
 			best, why = c, "a link is broken, and another member reaches more members"
-		case c.priority == 0:
+		case c.priority == 0, c.mayFlap(now):
 		case own.priority == 0 && hasLasted(c.eligibleSince, now, zeroPriorityStabilizationTime):
 			best, why = c, "its leader priority is 0"
 		case own.hasSlowDisk(now) && fastDisk && !c.yielded:
@@ -252,7 +268,8 @@ func (sr *leaderSteering) listCandidates() leaderCandidates {
 		c := candidateOf(string(s.ID), r.reportIfResponsive())
 		c.voter = isVoter(s)
 		position := sr.links.positionOf(c.id)
-		c.eligible = c.voter && r.isReady() && r.hasSpareSpace && !r.report.GetUnreachable() && !position.IsWorseThan(own)
+		c.hasWorseLinks = position.IsWorseThan(own)
+		c.eligible = c.voter && r.isReady() && r.hasSpareSpace && !r.report.GetUnreachable() && !c.hasWorseLinks
 		c.reachesMore = c.voter && position.ReachesMoreThan(own, voters)
 		c.distance = sr.links.distanceOf(s.ID)
 		all = append(all, c)
