@@ -12,9 +12,9 @@ import (
 // starve silences one member after the other for 0.4 s to 1 s, during d.
 func (c *cluster) starve(d time.Duration) {
 	for round, began := 0, time.Now(); time.Since(began) < d; round++ {
-		c.eachLink([]int{round%len(c.servers)}, c.net.Hold)
+		c.eachLink([]int{round % len(c.servers)}, c.net.Hold)
 		time.Sleep(time.Duration(4+round%7) * 100 * time.Millisecond)
-		c.eachLink([]int{round%len(c.servers)}, c.net.Release)
+		c.eachLink([]int{round % len(c.servers)}, c.net.Release)
 		time.Sleep(300 * time.Millisecond)
 	}
 }
