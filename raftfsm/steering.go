@@ -294,7 +294,7 @@ func leaderPriorityOf(r *peerpb.MemberReport) uint32 {
 
 // ownReport returns this member's status report for the metasrv leader.
 func (sr *leaderSteering) ownReport() *peerpb.MemberReport {
-	r := &peerpb.MemberReport{LeaderPriority: sr.priority.Load(), Links: sr.links.linksOf(sr.id)}
+	r := &peerpb.MemberReport{LeaderPriority: sr.priority.Load()}
 	for _, took := range sr.writes.latest() {
 		r.WriteTimesUs = append(r.WriteTimesUs, uint64(took.Microseconds()))
 	}

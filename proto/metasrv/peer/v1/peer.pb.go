@@ -960,9 +960,7 @@ type MemberReport struct {
 	// A number that changes with each start of the member.
 	ProcessId uint64 `protobuf:"varint,11,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"`
 	// The datanodes of other clusters that the member has recently refused, at most 1,000.
-	ForeignNodes []*ForeignNode `protobuf:"bytes,12,rep,name=foreign_nodes,json=foreignNodes,proto3" json:"foreign_nodes,omitempty"`
-	// The member's links to the other members.
-	Links         []*Link `protobuf:"bytes,13,rep,name=links,proto3" json:"links,omitempty"`
+	ForeignNodes  []*ForeignNode `protobuf:"bytes,12,rep,name=foreign_nodes,json=foreignNodes,proto3" json:"foreign_nodes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1077,13 +1075,6 @@ func (x *MemberReport) GetProcessId() uint64 {
 func (x *MemberReport) GetForeignNodes() []*ForeignNode {
 	if x != nil {
 		return x.ForeignNodes
-	}
-	return nil
-}
-
-func (x *MemberReport) GetLinks() []*Link {
-	if x != nil {
-		return x.Links
 	}
 	return nil
 }
@@ -3447,7 +3438,7 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\tnot_ready\x18\x06 \x01(\tR\bnotReady\x12\x18\n" +
 	"\anotices\x18\a \x03(\tR\anotices\x125\n" +
 	"\x06report\x18\b \x01(\v2\x1d.metasrv.peer.v1.MemberReportR\x06report\x121\n" +
-	"\x04ping\x18\t \x01(\v2\x1d.metasrv.peer.v1.PingResponseR\x04ping\"\xc7\x04\n" +
+	"\x04ping\x18\t \x01(\v2\x1d.metasrv.peer.v1.PingResponseR\x04ping\"\x9a\x04\n" +
 	"\fMemberReport\x12'\n" +
 	"\x0fleader_priority\x18\x01 \x01(\rR\x0eleaderPriority\x12$\n" +
 	"\x0ewrite_times_us\x18\x02 \x03(\x04R\fwriteTimesUs\x12\x18\n" +
@@ -3462,8 +3453,7 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	" \x03(\v2\x13.metasrv.v1.ProblemR\anotices\x12\x1d\n" +
 	"\n" +
 	"process_id\x18\v \x01(\x04R\tprocessId\x12A\n" +
-	"\rforeign_nodes\x18\f \x03(\v2\x1c.metasrv.peer.v1.ForeignNodeR\fforeignNodes\x12+\n" +
-	"\x05links\x18\r \x03(\v2\x15.metasrv.peer.v1.LinkR\x05links\"y\n" +
+	"\rforeign_nodes\x18\f \x03(\v2\x1c.metasrv.peer.v1.ForeignNodeR\fforeignNodes\"y\n" +
 	"\x04Link\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\tR\bmemberId\x12\"\n" +
 	"\rround_trip_us\x18\x02 \x01(\x04R\vroundTripUs\x120\n" +
@@ -3745,36 +3735,35 @@ var file_metasrv_peer_v1_peer_proto_depIdxs = []int32{
 	14, // 24: metasrv.peer.v1.MemberReport.expiries:type_name -> metasrv.peer.v1.Expiry
 	45, // 25: metasrv.peer.v1.MemberReport.notices:type_name -> metasrv.v1.Problem
 	13, // 26: metasrv.peer.v1.MemberReport.foreign_nodes:type_name -> metasrv.peer.v1.ForeignNode
-	12, // 27: metasrv.peer.v1.MemberReport.links:type_name -> metasrv.peer.v1.Link
-	0,  // 28: metasrv.peer.v1.Link.state:type_name -> metasrv.peer.v1.LinkState
-	47, // 29: metasrv.peer.v1.Expiry.role:type_name -> metasrv.v1.Role
-	48, // 30: metasrv.peer.v1.PublishRequest.member:type_name -> metasrv.storage.v1.MemberRecord
-	19, // 31: metasrv.peer.v1.HistoryRequest.process:type_name -> metasrv.peer.v1.Process
-	24, // 32: metasrv.peer.v1.HistoryResponse.members:type_name -> metasrv.peer.v1.HistoryMember
-	23, // 33: metasrv.peer.v1.HistoryResponse.committed:type_name -> metasrv.peer.v1.LogPosition
-	21, // 34: metasrv.peer.v1.HistoryResponse.empty:type_name -> metasrv.peer.v1.EmptyMember
-	22, // 35: metasrv.peer.v1.HistoryResponse.initial_members:type_name -> metasrv.peer.v1.InitialMember
-	26, // 36: metasrv.peer.v1.JoinRequest.auto:type_name -> metasrv.peer.v1.AutoJoin
-	1,  // 37: metasrv.peer.v1.JoinResponse.standing:type_name -> metasrv.peer.v1.Standing
-	32, // 38: metasrv.peer.v1.HashesResponse.hashes:type_name -> metasrv.peer.v1.StateHash
-	42, // 39: metasrv.peer.v1.LoadsRequest.copy_after:type_name -> metasrv.peer.v1.LoadKey
-	35, // 40: metasrv.peer.v1.LoadsResponse.records:type_name -> metasrv.peer.v1.LoadRecord
-	43, // 41: metasrv.peer.v1.LoadsResponse.histories:type_name -> metasrv.peer.v1.LoadHistory
-	37, // 42: metasrv.peer.v1.LoadRecord.minute:type_name -> metasrv.peer.v1.MinuteLoads
-	38, // 43: metasrv.peer.v1.LoadRecord.tables:type_name -> metasrv.peer.v1.TableLoads
-	41, // 44: metasrv.peer.v1.LoadRecord.window_end:type_name -> metasrv.peer.v1.WindowEnd
-	36, // 45: metasrv.peer.v1.LoadRecord.replaced:type_name -> metasrv.peer.v1.ReplacedRegions
-	40, // 46: metasrv.peer.v1.ReplacedRegions.origins:type_name -> metasrv.peer.v1.RegionOrigin
-	39, // 47: metasrv.peer.v1.TableLoads.sparse_tables:type_name -> metasrv.peer.v1.SparseTableLoads
-	40, // 48: metasrv.peer.v1.SparseTableLoads.origins:type_name -> metasrv.peer.v1.RegionOrigin
-	2,  // 49: metasrv.peer.v1.LoadKey.kind:type_name -> metasrv.peer.v1.LoadKind
-	42, // 50: metasrv.peer.v1.LoadHistory.key:type_name -> metasrv.peer.v1.LoadKey
-	49, // 51: metasrv.peer.v1.AuditRequest.record:type_name -> metasrv.storage.v1.RecordCalls
-	52, // [52:52] is the sub-list for method output_type
-	52, // [52:52] is the sub-list for method input_type
-	52, // [52:52] is the sub-list for extension type_name
-	52, // [52:52] is the sub-list for extension extendee
-	0,  // [0:52] is the sub-list for field type_name
+	0,  // 27: metasrv.peer.v1.Link.state:type_name -> metasrv.peer.v1.LinkState
+	47, // 28: metasrv.peer.v1.Expiry.role:type_name -> metasrv.v1.Role
+	48, // 29: metasrv.peer.v1.PublishRequest.member:type_name -> metasrv.storage.v1.MemberRecord
+	19, // 30: metasrv.peer.v1.HistoryRequest.process:type_name -> metasrv.peer.v1.Process
+	24, // 31: metasrv.peer.v1.HistoryResponse.members:type_name -> metasrv.peer.v1.HistoryMember
+	23, // 32: metasrv.peer.v1.HistoryResponse.committed:type_name -> metasrv.peer.v1.LogPosition
+	21, // 33: metasrv.peer.v1.HistoryResponse.empty:type_name -> metasrv.peer.v1.EmptyMember
+	22, // 34: metasrv.peer.v1.HistoryResponse.initial_members:type_name -> metasrv.peer.v1.InitialMember
+	26, // 35: metasrv.peer.v1.JoinRequest.auto:type_name -> metasrv.peer.v1.AutoJoin
+	1,  // 36: metasrv.peer.v1.JoinResponse.standing:type_name -> metasrv.peer.v1.Standing
+	32, // 37: metasrv.peer.v1.HashesResponse.hashes:type_name -> metasrv.peer.v1.StateHash
+	42, // 38: metasrv.peer.v1.LoadsRequest.copy_after:type_name -> metasrv.peer.v1.LoadKey
+	35, // 39: metasrv.peer.v1.LoadsResponse.records:type_name -> metasrv.peer.v1.LoadRecord
+	43, // 40: metasrv.peer.v1.LoadsResponse.histories:type_name -> metasrv.peer.v1.LoadHistory
+	37, // 41: metasrv.peer.v1.LoadRecord.minute:type_name -> metasrv.peer.v1.MinuteLoads
+	38, // 42: metasrv.peer.v1.LoadRecord.tables:type_name -> metasrv.peer.v1.TableLoads
+	41, // 43: metasrv.peer.v1.LoadRecord.window_end:type_name -> metasrv.peer.v1.WindowEnd
+	36, // 44: metasrv.peer.v1.LoadRecord.replaced:type_name -> metasrv.peer.v1.ReplacedRegions
+	40, // 45: metasrv.peer.v1.ReplacedRegions.origins:type_name -> metasrv.peer.v1.RegionOrigin
+	39, // 46: metasrv.peer.v1.TableLoads.sparse_tables:type_name -> metasrv.peer.v1.SparseTableLoads
+	40, // 47: metasrv.peer.v1.SparseTableLoads.origins:type_name -> metasrv.peer.v1.RegionOrigin
+	2,  // 48: metasrv.peer.v1.LoadKey.kind:type_name -> metasrv.peer.v1.LoadKind
+	42, // 49: metasrv.peer.v1.LoadHistory.key:type_name -> metasrv.peer.v1.LoadKey
+	49, // 50: metasrv.peer.v1.AuditRequest.record:type_name -> metasrv.storage.v1.RecordCalls
+	51, // [51:51] is the sub-list for method output_type
+	51, // [51:51] is the sub-list for method input_type
+	51, // [51:51] is the sub-list for extension type_name
+	51, // [51:51] is the sub-list for extension extendee
+	0,  // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_peer_v1_peer_proto_init() }
