@@ -21,7 +21,7 @@ const (
 	// minOutage is how late a heartbeat or the response to a ping must be to count as an outage.
 	// For the heartbeat of an overloaded node, it is minOverloadedOutage.
 	minOutage, minOverloadedOutage = time.Second, 2 * time.Second
-	// maxFlapSilence is the silence after which a node counts as down, and not as flapping.
+	// maxFlapSilence is the silence after which a node or a link is down, and not flapping.
 	maxFlapSilence = time.Minute
 )
 
@@ -33,6 +33,8 @@ type path struct{ from, to metasrv.NodeID }
 type flap struct {
 	// first and last are the first and the latest report of an outage.
 	first, last time.Time
+	// began is the start of the latest outage.
+	began time.Time
 	// failures counts the outages that were failures. failedAt is the latest report of one.
 	failures int
 	failedAt time.Time
@@ -54,6 +56,7 @@ func (f flap) withOutage(began, now time.Time, isFailure bool) flap {
 		f.failures = 0
 	}
 	f.last = now
+	f.began = began
 	if isFailure {
 		if !began.Before(f.failedAt) {
 			f.failures++
@@ -65,6 +68,9 @@ func (f flap) withOutage(began, now time.Time, isFailure bool) flap {
 	}
 	return f
 }
+
+// wentDown reports whether the latest outage has been too long for a flap.
+func (f flap) wentDown() bool { return f.last.Sub(f.began) > maxFlapSilence }
 
 // steadyAt returns when the path is trusted again, if it has no further outage.
 func (f flap) steadyAt() time.Time {
@@ -93,7 +99,7 @@ func (r Reports) judgeFlaps(previous flapping) (found flapping, links []Link) {
 	peers := r.peersWithOutages()
 	var paths []path
 	for p, f := range r.flaps {
-		if p.from != 0 && r.Now.Before(f.until) && r.wasHeard(p.from) && r.wasHeard(p.to) {
+		if p.from != 0 && r.Now.Before(f.until) && !f.wentDown() && r.wasHeard(p.from) && r.wasHeard(p.to) {
 			paths = append(paths, p)
 		}
 		if p.from == 0 && r.Now.Before(f.steadyAt()) {

@@ -1,0 +1,30 @@
+package regionsim
+
+import (
+	"testing"
+	"time"
+)
+
+var repairsAfter40s = timeouts{defaults.suspectAfter, defaults.downAfter, 40 * time.Second}
+
+// ofLink returns the outage of the link between two datanodes.
+func (c *scenario) ofLink(a, b *datanode) outage {
+	return func(broken bool) { a.change(func() { c.severed[pair(a.id, b.id)] = broken }) }
+}
+
+func TestLinkThatStaysDownAfterAFlapCausesARepair(t *testing.T) {
+	runShrinking(t, 4, repairsAfter40s, func(t *testing.T, c *scenario) {
+		regions := c.table("t", 1, 3)
+		leader, followers, _ := c.roles(regions[0])
+		link := c.ofLink(leader, followers[0])
+		c.flap(link, 3*time.Second, 6*time.Second, 4)
+		c.wantFlapNotice("links between datanodes are flapping")
+		link(true)
+		defer link(false)
+		time.Sleep(2 * time.Minute)
+		if notices := c.flapNotices(); notices != "" {
+			t.Errorf("the notices are %q", notices)
+		}
+		c.awaitReplicated(regions, 3, followers[0].id)
+	})
+}
