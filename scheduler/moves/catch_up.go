@@ -75,7 +75,9 @@ func (d *Loop) stuckReason(obs *clusterSnapshot, region *storagepb.RegionRecord,
 	id, node := metasrv.ReplicaID(r.ReplicaId), metasrv.NodeID(r.NodeId)
 	leader := observed.Replica(region, region.LeaderReplicaId)
 	queued := obs.CopiesTo(node).IsQueued(id)
-	if r.InSync || queued || !isNew && obs.IsHeldBack(region, r) || !obs.Node(node).Live || leader == nil || obs.IsBlocked(r) || !obs.canCopyFrom(region, leader) {
+	heldBack := !isNew && obs.IsHeldBack(region, r)
+	mayWait := queued || heldBack && obs.countCopies(region) > 1
+	if r.InSync || mayWait || !obs.Node(node).Live || leader == nil || obs.IsBlocked(r) || !obs.canCopyFrom(region, leader) {
 		delete(d.catchUps, id) // the replica is in sync, is on probation, or can't copy rows now
 		return ""
 	}
@@ -97,6 +99,9 @@ func (d *Loop) stuckReason(obs *clusterSnapshot, region *storagepb.RegionRecord,
 		return damage
 	}
 	report, reported := d.Tracker.Region(node, metasrv.RegionID(region.RegionId), id)
+	if heldBack { // it gets the log, but the region stays at one copy
+		report = heartbeat.RegionReport{}
+	}
 	idle := d.catchUps.stalledFor(id, report, reported, obs.Now)
 	if reported || !isNew { // the timeout for a creation is short
 		key := timers.Key{Kind: storagepb.TimerKind_TIMER_KIND_REPLICA_STALLED, ID: r.ReplicaId}
@@ -111,7 +116,9 @@ func (d *Loop) stuckReason(obs *clusterSnapshot, region *storagepb.RegionRecord,
 		return ""
 	}
 	why := fmt.Sprintf("node %d doesn't have replica %d", node, id)
-	if reported {
+	if reported && heldBack {
+		why = fmt.Sprintf("the region has one copy, because node %d or the link to it is flapping", node)
+	} else if reported {
 		why = fmt.Sprintf("replica %d on node %d doesn't catch up", id, node)
 	}
 	if refusal != "" {

@@ -3,6 +3,8 @@ package regionsim
 import (
 	"testing"
 	"time"
+
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 var repairsAfter40s = timeouts{defaults.suspectAfter, defaults.downAfter, 40 * time.Second}
@@ -27,4 +29,20 @@ func TestLinkThatStaysDownAfterAFlapCausesARepair(t *testing.T) {
 		}
 		c.awaitReplicated(regions, 3, followers[0].id)
 	})
+}
+
+func TestFlappingLinkLeavesNoRegionWithOneCopyForLong(t *testing.T) {
+	for replicas, wantRebuilds := range map[uint32]int{2: 1, 3: 0} {
+		runShrinking(t, 4, repairsAfter40s, func(t *testing.T, c *scenario) {
+			region := c.table("t", 1, replicas)[0]
+			leader, followers, _ := c.roles(region)
+			c.flap(c.ofLink(leader, followers[0]), 3*time.Second, 6*time.Second, 20)
+			if l := c.layout(region); len(l.inSync) != 2 {
+				t.Errorf("the region with %d replicas is %+v", replicas, l)
+			}
+			if n := len(c.procedures(&metasrvpb.ListProceduresRequest{Ended: true})); n != wantRebuilds {
+				t.Errorf("%d procedures ran for %d replicas, want %d", n, replicas, wantRebuilds)
+			}
+		})
+	}
 }
