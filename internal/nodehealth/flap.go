@@ -226,8 +226,14 @@ func (v Verdict) FlapsUntil(node metasrv.NodeID) time.Time { return v.flapping.n
 // Such a node may be about to flap.
 func (v Verdict) IsUnsteady(node metasrv.NodeID) bool { return v.flapping.unsteady[node] }
 
+// HasStalledWrites reports whether region leaders have waited for a flapping node. All of them then
+// keep its followers out of sync.
+func (v Verdict) HasStalledWrites(node metasrv.NodeID) bool {
+	return v.flapping.nodes[node].stalledWrites
+}
+
 // HoldsBack reports whether the region leaders on one node keep their followers on another node out
 // of sync, because that node or the link to it flaps.
 func (v Verdict) HoldsBack(leader, follower metasrv.NodeID) bool {
-	return v.flapping.nodes[follower].stalledWrites || slices.Contains(v.flapping.followers[leader], uint64(follower))
+	return v.HasStalledWrites(follower) || slices.Contains(v.flapping.followers[leader], uint64(follower))
 }

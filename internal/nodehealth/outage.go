@@ -63,14 +63,15 @@ func (g *Registry) recordLinkOutage(p path, began, now time.Time, dropped bool) 
 }
 
 // ResumeProbation continues the probation of a flapping process from an earlier term.
-func (g *Registry) ResumeProbation(id metasrv.NodeID, incarnation metasrv.Incarnation, left time.Duration, now time.Time) {
+// stalledWrites is what Verdict.HasStalledWrites has reported in that term.
+func (g *Registry) ResumeProbation(id metasrv.NodeID, incarnation metasrv.Incarnation, left time.Duration, stalledWrites bool, now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if _, known := g.processes[id]; !known {
 		g.processes[id] = process{incarnation: incarnation, firstHeardAt: now, heardAt: now}
 	}
 	g.flaps[path{to: id}] = flap{
-		first: now, last: now, failures: flapFailures, until: now.Add(min(left, MaxFlapProbation)), stalledWrites: true, inherited: true,
+		first: now, last: now, failures: flapFailures, until: now.Add(min(left, MaxFlapProbation)), stalledWrites: stalledWrites, inherited: true,
 	}
 }
 

@@ -85,17 +85,14 @@ func (s *Set) Update(key Key, fingerprint uint64, inTerm time.Duration) time.Dur
 	return t.current.elapsed
 }
 
-// Take ends a timer of an earlier term, and returns its value. It returns 0 if there is no such
-// timer with the given fingerprint.
-func (s *Set) Take(key Key, fingerprint uint64) time.Duration {
+// Take ends a timer of an earlier term, and returns its fingerprint and its value. It returns zeros
+// if there is no such timer.
+func (s *Set) Take(key Key) (fingerprint uint64, elapsed time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	inherited := s.timers[key].inherited
 	delete(s.timers, key)
-	if inherited.fingerprint != fingerprint {
-		return 0
-	}
-	return inherited.elapsed
+	return inherited.fingerprint, inherited.elapsed
 }
 
 // Stop records that a condition has ended.

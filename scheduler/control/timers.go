@@ -47,11 +47,21 @@ func probationKey(node uint64) timers.Key {
 	return timers.Key{Kind: storagepb.TimerKind_TIMER_KIND_NODE_FLAPPING, ID: node}
 }
 
+// probationFingerprint identifies the probation of a process. stalledWrites is true if region
+// leaders keep its followers out of sync.
+func probationFingerprint(incarnation uint64, stalledWrites bool) uint64 {
+	if stalledWrites {
+		return 2*incarnation + 1
+	}
+	return 2 * incarnation
+}
+
 // updateProbationTimer keeps the rest of a flapping node's probation for the next metasrv leader.
 func (t *Term) updateProbationTimer(s heartbeat.NodeStatus, now time.Time) {
 	key := probationKey(uint64(s.ID))
-	if until := t.Tracker.Suspects().Verdict().FlapsUntil(s.ID); until.After(now) {
-		t.Timers.Update(key, s.Record.GetIncarnation(), until.Sub(now))
+	verdict := t.Tracker.Suspects().Verdict()
+	if until := verdict.FlapsUntil(s.ID); until.After(now) {
+		t.Timers.Update(key, probationFingerprint(s.Record.GetIncarnation(), verdict.HasStalledWrites(s.ID)), until.Sub(now))
 	} else {
 		t.Timers.Stop(key)
 	}
@@ -65,8 +75,11 @@ func (t *Term) resumeProbations(now time.Time) error {
 	}
 	for _, record := range records {
 		id := record.GetPeer().GetId()
-		if left := t.Timers.Take(probationKey(id), record.GetIncarnation()); left > 0 {
-			t.Tracker.Suspects().ResumeProbation(metasrv.NodeID(id), metasrv.Incarnation(record.GetIncarnation()), left, now)
+		incarnation := record.GetIncarnation()
+		fingerprint, left := t.Timers.Take(probationKey(id))
+		stalledWrites := fingerprint == probationFingerprint(incarnation, true)
+		if left > 0 && fingerprint == probationFingerprint(incarnation, stalledWrites) {
+			t.Tracker.Suspects().ResumeProbation(metasrv.NodeID(id), metasrv.Incarnation(incarnation), left, stalledWrites, now)
 		}
 	}
 	return nil

@@ -46,3 +46,23 @@ func TestFlappingLinkLeavesNoRegionWithOneCopyForLong(t *testing.T) {
 		})
 	}
 }
+
+func TestNextMetasrvLeaderHoldsBackNoFurtherFollowers(t *testing.T) {
+	runShrinking(t, 2, noRepairs, func(t *testing.T, c *scenario) {
+		region := c.table("t", 1, 2)[0]
+		leader, followers, _ := c.roles(region)
+		n := followers[0]
+		for _, each := range []*datanode{leader, n} {
+			each.change(func() { each.linkDelay = 40 * time.Millisecond })
+		}
+		c.flap(c.ofHeartbeats(n), 2500*time.Millisecond, 6*time.Second, 8)
+		if !c.isOnProbation(n) || !c.inSync(region, n) {
+			t.Fatalf("the region is %+v, and the notices are %q", c.layout(region), c.flapNotices())
+		}
+		c.changeLeader()
+		time.Sleep(10 * time.Second)
+		if !c.isOnProbation(n) || !c.inSync(region, n) {
+			t.Errorf("in the next term, the region is %+v, and the notices are %q", c.layout(region), c.flapNotices())
+		}
+	})
+}
