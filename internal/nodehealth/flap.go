@@ -85,6 +85,8 @@ type flapping struct {
 	followers map[metasrv.NodeID][]uint64
 	// unsteady has the datanodes whose heartbeats have had a recent outage.
 	unsteady map[metasrv.NodeID]bool
+	// commonAt is the last judgment at which over half of the nodes lost heartbeats.
+	commonAt time.Time
 }
 
 type flappingNode struct {
@@ -95,7 +97,11 @@ type flappingNode struct {
 // judgeFlaps returns the nodes and the links that are on probation. links has only the links that
 // no flapping node explains.
 func (r Reports) judgeFlaps(previous flapping) (found flapping, links []Link) {
-	found = flapping{nodes: r.nodesWithFlappingHeartbeats(), followers: map[metasrv.NodeID][]uint64{}, unsteady: map[metasrv.NodeID]bool{}}
+	found = flapping{followers: map[metasrv.NodeID][]uint64{}, unsteady: map[metasrv.NodeID]bool{}, commonAt: previous.commonAt}
+	if r.mostNodesLoseHeartbeats() {
+		found.commonAt = r.Now
+	}
+	found.nodes = r.nodesWithFlappingHeartbeats(previous, found.commonAt)
 	peers := r.peersWithOutages()
 	var paths []path
 	for p, f := range r.flaps {
@@ -144,22 +150,28 @@ func (r Reports) mayLoseHeartbeats(id metasrv.NodeID) bool {
 	return f.failures >= flapFailures-1 || r.Now.Before(f.until)
 }
 
-// nodesWithFlappingHeartbeats returns the nodes whose heartbeats are on probation. If over half of
-// the nodes lose heartbeats, the fault is probably at the metasrv leader.
-func (r Reports) nodesWithFlappingHeartbeats() map[metasrv.NodeID]flappingNode {
+// mostNodesLoseHeartbeats reports whether over half of the nodes lose heartbeats. The fault is then
+// probably at the metasrv leader.
+func (r Reports) mostNodesLoseHeartbeats() bool {
 	affected := 0
 	for id := range r.processes {
 		if r.mayLoseHeartbeats(id) {
 			affected++
 		}
 	}
+	return 2*affected > len(r.processes)
+}
+
+// nodesWithFlappingHeartbeats returns the nodes whose heartbeats are on probation. Outages up to
+// commonAt begin no probation.
+func (r Reports) nodesWithFlappingHeartbeats(previous flapping, commonAt time.Time) map[metasrv.NodeID]flappingNode {
 	nodes := map[metasrv.NodeID]flappingNode{}
 	for p, f := range r.flaps {
 		switch {
 		case p.from != 0 || !r.Now.Before(f.until) || !r.wasHeard(p.to):
 		case f.inherited:
 			nodes[p.to] = flappingNode{f, "it has failed repeatedly, also under an earlier metasrv leader"}
-		case 2*affected <= len(r.processes):
+		case f.last.After(commonAt), !previous.nodes[p.to].until.IsZero():
 			nodes[p.to] = flappingNode{f, "its heartbeats have stopped repeatedly"}
 		}
 	}

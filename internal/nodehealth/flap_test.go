@@ -149,3 +149,43 @@ func TestRestartEndsAProbation(t *testing.T) {
 		t.Errorf("after the restart: %v, %v", v.Findings, v.FlappingLinks)
 	}
 }
+
+func TestCommonOutagesMakeNoSuspectsLater(t *testing.T) {
+	f := newFleet(4)
+	for range 20 {
+		f.arrive(6*time.Second, late(2*time.Second, 1, 2, 3, 4))
+	}
+	f.arrive(time.Second, late(time.Second, 4)) // its last outage ends later
+	for range MaxFlapProbation / time.Second {
+		f.arrive(time.Second)
+		if found := f.Verdict().Findings; len(found) > 0 {
+			t.Fatalf("the findings are %v", found)
+		}
+	}
+}
+
+func TestNodeThatGoesOnFlappingAfterCommonOutagesIsFound(t *testing.T) {
+	f := newFleet(4)
+	for range 3 {
+		f.arrive(6*time.Second, late(2*time.Second, 1, 2, 3, 4))
+	}
+	for range 22 {
+		f.arrive(6*time.Second, late(2*time.Second, 4))
+	}
+	if got := f.suspects(); len(got) != 1 || got[4] != Flapping {
+		t.Errorf("the suspects are %v", got)
+	}
+}
+
+func TestCommonOutagesEndNoProbation(t *testing.T) {
+	f := newFleet(4)
+	for range 3 {
+		f.arrive(6*time.Second, late(2*time.Second, 4))
+	}
+	for range 3 {
+		f.arrive(6*time.Second, late(2*time.Second, 1, 2, 3))
+	}
+	if got := f.suspects(); len(got) != 1 || got[4] != Flapping {
+		t.Errorf("the suspects are %v", got)
+	}
+}
