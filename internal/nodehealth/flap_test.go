@@ -189,3 +189,16 @@ func TestCommonOutagesEndNoProbation(t *testing.T) {
 		t.Errorf("the suspects are %v", got)
 	}
 }
+
+func TestNodeOnProbationShowsThatItsStoreWorks(t *testing.T) {
+	f := newFleet(2)
+	on(func(n *Node) { n.SharedStore = 7 }, 1, 2)(f)
+	for range 3 {
+		f.arrive(6*time.Second, late(2*time.Second, 2))
+	}
+	f.nodes[1].Report.SharedStoreError = "access denied"
+	f.run(5)
+	if got := f.suspects(); got[1] != StoreUnreachable {
+		t.Errorf("the suspects are %v", got)
+	}
+}

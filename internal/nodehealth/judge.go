@@ -181,11 +181,12 @@ func (v *Verdict) chooseSuspects(r Reports) {
 	}
 }
 
-// isStoreReached reports whether some datanode uses store without a symptom. Otherwise the store is
-// at fault, and no node is.
+// isStoreReached reports whether some datanode uses store without a current symptom. Otherwise the
+// store is at fault, and no node is.
 func (v *Verdict) isStoreReached(r Reports, store metasrv.StoreID) bool {
 	for id, n := range r.Nodes {
-		if n.SharedStore == store && r.isCurrent(n) && v.symptoms[Party{Node: id}].Cause == 0 {
+		cause := v.symptoms[Party{Node: id}].Cause
+		if n.SharedStore == store && r.isCurrent(n) && (cause == 0 || cause == Flapping) {
 			return true
 		}
 	}
