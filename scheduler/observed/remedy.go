@@ -136,7 +136,8 @@ func (u *RegionHealthCounter) remedyFor(region *storagepb.RegionRecord, r *stora
 		return remedyStep{kind: metasrvpb.RegionStep_REGION_STEP_ADD_REPLICA}
 	}
 	// A flapping node needs no start, and its follower no time to catch up.
-	if u.cluster.IsHeldBack(region, r) && slices.Contains([]router.Condition{router.Reachable, router.Silent, router.Failed}, u.condition(r)) {
+	flaps := u.cluster.verdict.HasStalledWrites(metasrv.NodeID(r.GetNodeId()))
+	if flaps && slices.Contains([]router.Condition{router.Reachable, router.Silent, router.Failed}, u.condition(r)) {
 		return remedyStep{kind: metasrvpb.RegionStep_REGION_STEP_FIX_NODE, node: r.GetNodeId()}
 	}
 	// A follower can't catch up with a faulty leader.

@@ -66,3 +66,29 @@ func TestNextMetasrvLeaderHoldsBackNoFurtherFollowers(t *testing.T) {
 		}
 	})
 }
+
+func TestZoneThatStaysAwayAfterAFlapIsOneProblem(t *testing.T) {
+	runInZones(t, 6, noRepairs, func(t *testing.T, c *scenario) {
+		c.table("t", 6, 3)
+		zone := c.startProbation(c.node(3), c.node(6))
+		zone(true)
+		defer zone(false)
+		time.Sleep(defaults.downAfter + 2*time.Second)
+		if problems := c.healthStatus().Problems; len(problems) != 1 || !c.statusSays(`zone "c" is silent`) {
+			t.Errorf("the problems are %q", problems)
+		}
+		if notices := c.flapNotices(); notices != "" {
+			t.Errorf("the notices are %q", notices)
+		}
+	})
+}
+
+func TestFlappingLinkIsNoFaultOfANode(t *testing.T) {
+	runShrinking(t, 4, noRepairs, func(t *testing.T, c *scenario) {
+		leader, followers, _ := c.roles(c.table("t", 1, 3)[0])
+		c.flap(c.ofLink(leader, followers[0]), 3*time.Second, 6*time.Second, 4)
+		if c.statusSays("Fix the fault of node") || !c.statusSays("move the replica") {
+			t.Errorf("the problems are %q", c.healthStatus().Problems)
+		}
+	})
+}

@@ -35,15 +35,19 @@ func datanodeCauses(
 			ID: s.ID, Addr: s.Record.GetPeer().GetAddr(), Zone: info.GetLabels()["zone"],
 			HasData: counts[uint64(s.ID)].Replicas > 0 || info.GetGroup() != "",
 		}
-		flaps := s.Fault.Cause == nodehealth.Flapping && s.State != metasrvpb.NodeState_NODE_STATE_DOWN
 		failed := hasFailed(c, s) || lostZones[n.Zone]
-		if failed && !flaps && !drained && !c.OmitsReplicaReport(uint64(s.ID)) {
+		if failed && !isFlapping(s) && !drained && !c.OmitsReplicaReport(uint64(s.ID)) {
 			n.SilentSince = c.Now.Add(-t.Downtime(s, c.Now))
 			n.HasData = n.HasData || moves.CheckNoUnlistedData(c, s.Record) != nil
 		}
 		nodes = append(nodes, n)
 	}
 	return health.DatanodeCauses(nodes)
+}
+
+// isFlapping reports whether a datanode is on probation, and is not down.
+func isFlapping(s heartbeat.NodeStatus) bool {
+	return s.Fault.Cause == nodehealth.Flapping && s.State != metasrvpb.NodeState_NODE_STATE_DOWN
 }
 
 // hasFailed reports whether a datanode is down, or has been silent for longer than its leases.

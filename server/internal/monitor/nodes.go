@@ -54,7 +54,7 @@ func servingNotices(s *snapshot) (notices []health.Problem) {
 }
 
 // flapNotices returns one notice for the flapping datanodes, and one for the other flapping links.
-// Drained datanodes don't count.
+// Drained datanodes don't count, and a datanode that is down has its own problem.
 func flapNotices(s *snapshot) (notices []health.Problem) {
 	var all []health.Datanode
 	var findings []nodehealth.Finding
@@ -64,7 +64,7 @@ func flapNotices(s *snapshot) (notices []health.Problem) {
 			continue
 		}
 		all = append(all, health.Datanode{ID: n.ID, Addr: n.Record.GetPeer().GetAddr(), Zone: n.Record.GetInfo().GetLabels()["zone"]})
-		if n.Fault.Cause == nodehealth.Flapping {
+		if isFlapping(n) {
 			findings = append(findings, n.Fault)
 			left = max(left, s.verdict.FlapsUntil(n.ID).Sub(s.now))
 		}
