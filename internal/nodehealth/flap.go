@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -102,31 +103,24 @@ func (r Reports) judgeFlaps(previous flapping) (found flapping, links []Link) {
 		found.commonAt = r.Now
 	}
 	found.nodes = r.nodesWithFlappingHeartbeats(previous, found.commonAt)
-	peers := r.peersWithOutages()
 	var paths []path
+	// longest has the flapping link with the longest probation for each node.
+	longest := map[metasrv.NodeID]flap{}
 	for p, f := range r.flaps {
 		if p.from != 0 && r.Now.Before(f.until) && !f.wentDown() && r.wasHeard(p.from) && r.wasHeard(p.to) {
 			paths = append(paths, p)
+			for _, id := range []metasrv.NodeID{p.to, p.from} {
+				if f.until.After(longest[id].until) {
+					longest[id] = f
+				}
+			}
 		}
 		if p.from == 0 && r.Now.Before(f.steadyAt()) {
 			found.unsteady[p.to] = true
 		}
 	}
-	// The longest probation comes first, and so becomes the probation of a blamed node.
-	slices.SortFunc(paths, func(a, b path) int {
-		return cmp.Or(r.flaps[b].until.Compare(r.flaps[a].until), cmp.Compare(a.to, b.to), cmp.Compare(a.from, b.from))
-	})
-	for _, p := range paths {
-		for _, id := range []metasrv.NodeID{p.to, p.from} {
-			_, isFound := found.nodes[id]
-			_, wasFound := previous.nodes[id]
-			if !isFound && (wasFound || isToBlame(id, peers) && len(found.nodes) < len(r.processes)/2) {
-				n := flappingNode{r.flaps[p], cmp.Or(previous.nodes[id].evidence, "its links to other datanodes have failed repeatedly")}
-				n.stalledWrites = true
-				found.nodes[id] = n
-			}
-		}
-	}
+	r.blameNodes(found.nodes, previous, longest)
+	slices.SortFunc(paths, func(a, b path) int { return cmp.Or(cmp.Compare(a.to, b.to), cmp.Compare(a.from, b.from)) })
 	for _, p := range paths {
 		found.followers[p.from] = append(found.followers[p.from], uint64(p.to))
 		_, fromFlaps := found.nodes[p.from]
@@ -135,8 +129,25 @@ func (r Reports) judgeFlaps(previous flapping) (found flapping, links []Link) {
 			links = append(links, Link{Caller{Node: p.from}, p.to, r.flaps[p].first})
 		}
 	}
-	slices.SortFunc(links, byEnds)
 	return found, links
+}
+
+// blameNodes adds the nodes that cause flapping links to nodes. longest has the candidates, and the
+// flap that becomes the probation of each.
+func (r Reports) blameNodes(nodes map[metasrv.NodeID]flappingNode, previous flapping, longest map[metasrv.NodeID]flap) {
+	candidates := slices.SortedFunc(maps.Keys(longest), func(a, b metasrv.NodeID) int {
+		return cmp.Or(longest[b].until.Compare(longest[a].until), cmp.Compare(a, b))
+	})
+	peers := sync.OnceValue(r.peersWithOutages)
+	for _, id := range candidates {
+		_, isFound := nodes[id]
+		before, wasFound := previous.nodes[id]
+		if !isFound && (wasFound || len(nodes) < len(r.processes)/2 && isToBlame(id, peers())) {
+			n := flappingNode{longest[id], cmp.Or(before.evidence, "its links to other datanodes have failed repeatedly")}
+			n.stalledWrites = true
+			nodes[id] = n
+		}
+	}
 }
 
 // wasHeard reports whether a node has sent a heartbeat within maxFlapSilence.

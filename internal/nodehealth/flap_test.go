@@ -202,3 +202,26 @@ func TestNodeOnProbationShowsThatItsStoreWorks(t *testing.T) {
 		t.Errorf("the suspects are %v", got)
 	}
 }
+
+// BenchmarkFlappingZone judges three zones, in which each node leads regions with followers on 60
+// nodes of the flapping zone.
+func BenchmarkFlappingZone(b *testing.B) {
+	const nodes = 3000
+	f := newFleet(nodes)
+	f.arrive(time.Second)
+	for range flapFailures {
+		f.arrive(6*time.Second, func(id metasrv.NodeID, a *Arrival) {
+			if id%3 == 0 {
+				return
+			}
+			var peers []metasrv.NodeID
+			for i := range metasrv.NodeID(60) {
+				peers = append(peers, (id/3+i)%(nodes/3)*3+3)
+			}
+			loses(id, time.Second, true, peers...)(id, a)
+		})
+	}
+	for b.Loop() {
+		f.Update(f.now, false)
+	}
+}
