@@ -39,8 +39,8 @@ type nodeCheck struct {
 	// stopping has the nodes in question. staying has the other nodes that can be
 	// relied on.
 	stopping, staying map[uint64]bool
-	// silent has the other nodes that don't respond.
-	silent map[uint64]bool
+	// silent has the other nodes that don't respond, and flapping has those on probation.
+	silent, flapping map[uint64]bool
 	// consulted has the nodes on which the result depends. missed has those of the regions and
 	// groups that the stop would harm.
 	consulted, missed map[uint64]bool
@@ -91,9 +91,9 @@ func CheckNodes(
 			verdict.Reasons = append(verdict.Reasons, fmt.Sprintf("group %q would have no in-sync node that can write", group))
 		}
 	}
-	if reason := check.silenceReason(); reason != "" {
-		verdict.Reasons = append(verdict.Reasons, reason)
-	}
+	verdict.Reasons = slices.Concat(verdict.Reasons,
+		check.nameMissed(check.silent, "doesn't respond", "don't respond"),
+		check.nameMissed(check.flapping, "is on probation after repeated outages", "are on probation after repeated outages"))
 	for id := range check.consulted {
 		if _, probed := stop.Responded[metasrv.NodeID(id)]; check.staying[id] && !probed {
 			assumed = append(assumed, metasrv.NodeID(id))
@@ -102,24 +102,24 @@ func CheckNodes(
 	return assumed, nil
 }
 
-// silenceReason names the silent nodes that could have changed a no. It returns "" if there are
-// none.
-func (k *nodeCheck) silenceReason() string {
+// nameMissed returns a reason that names the given nodes, if they could have changed a no. The verb
+// has singularForm for one node, and pluralForm for several.
+func (k *nodeCheck) nameMissed(nodes map[uint64]bool, singularForm, pluralForm string) []string {
 	var names []string
 	for _, id := range slices.Sorted(maps.Keys(k.missed)) {
-		if k.silent[id] {
+		if nodes[id] {
 			names = append(names, fmt.Sprint(id))
 		}
 	}
 	switch n := len(names); {
 	case n == 0:
-		return ""
+		return nil
 	case n == 1:
-		return "node " + names[0] + " doesn't respond"
+		return []string{"node " + names[0] + " " + singularForm}
 	case n > maxListedNodes:
-		return fmt.Sprintf("nodes %s and %d more don't respond", strings.Join(names[:maxListedNodes], ", "), n-maxListedNodes)
+		return []string{fmt.Sprintf("nodes %s and %d more %s", strings.Join(names[:maxListedNodes], ", "), n-maxListedNodes, pluralForm)}
 	}
-	return "nodes " + strings.Join(names, ", ") + " don't respond"
+	return []string{"nodes " + strings.Join(names, ", ") + " " + pluralForm}
 }
 
 // stays reports whether a node can be relied on, and records that the result depends on it.
@@ -144,7 +144,7 @@ func (k *nodeCheck) anyStays(nodes []metasrv.NodeID) (found bool) {
 
 func newNodeCheck(c *observed.Cluster, stop Stop) (*nodeCheck, error) {
 	k := &nodeCheck{
-		cluster: c, stopping: map[uint64]bool{}, staying: map[uint64]bool{}, silent: map[uint64]bool{},
+		cluster: c, stopping: map[uint64]bool{}, staying: map[uint64]bool{}, silent: map[uint64]bool{}, flapping: map[uint64]bool{},
 		consulted: map[uint64]bool{}, missed: map[uint64]bool{}, leaving: map[uint64]bool{}, groupSurvives: map[string]bool{},
 	}
 	statuses, err := c.Nodes()
@@ -158,6 +158,7 @@ func newNodeCheck(c *observed.Cluster, stop Stop) (*nodeCheck, error) {
 		responded, probed := stop.Responded[s.ID]
 		responds := s.State == metasrvpb.NodeState_NODE_STATE_LIVE && s.Connected && (responded || !probed)
 		k.silent[uint64(s.ID)] = !responds
+		k.flapping[uint64(s.ID)] = responds && s.Fault.Cause == nodehealth.Flapping
 		k.staying[uint64(s.ID)] = responds && s.StoppingSince.IsZero() && !s.Stat.GetDiskFull() && !stop.Reserved[s.ID]
 	}
 	for _, id := range stop.Nodes {

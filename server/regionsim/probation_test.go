@@ -92,3 +92,11 @@ func TestFlappingLinkIsNoFaultOfANode(t *testing.T) {
 		}
 	})
 }
+
+func TestRefusedStopNamesTheNodeOnProbation(t *testing.T) {
+	runShrinking(t, 3, noRepairs, func(_ *testing.T, c *scenario) {
+		c.table("t", 3, 3, twoInSync)
+		c.startProbation(c.node(3))
+		c.wantVerdict(reserveStop("a", 1), "3 regions would be below the minimum of in-sync replicas node 3 is on probation")
+	})
+}
