@@ -57,8 +57,8 @@ type Node struct {
 	ReportedAt, UpSince time.Time
 	// Restarts has the times of the last unannounced restarts, oldest first.
 	Restarts []time.Time
-	// heldUntil belongs to Registry.AwaitsVerdict.
-	heldUntil time.Time
+	// hold belongs to Registry.AwaitsVerdict.
+	hold hold
 }
 
 // maxAge is how long a report counts. In that time, each running node sends two new ones.

@@ -121,20 +121,44 @@ func joinNames(names []string) string {
 	return strings.Join(names[:len(names)-1], ", ") + " and " + names[len(names)-1]
 }
 
-// mayBeCutOff reports whether a node has just lost its links to several nodes whose heartbeats are
-// on time. At the start of a term, the nodes that have not reported yet count too. It also returns
-// the longest silence.
-func (r Reports) mayBeCutOff(id metasrv.NodeID, v Verdict, termStart time.Time) (may bool, longest time.Duration) {
-	own, lost, isNew := r.Nodes[id], 0, false
+// newlyLostPeers returns the nodes to which a node has just lost its links, although their
+// heartbeats are on time, and the longest silence. At the start of a term, the nodes that have not
+// reported yet count too. It returns none unless they are enough to show that the node is cut off.
+func (r Reports) newlyLostPeers(id metasrv.NodeID, v Verdict, termStart time.Time) (lost []metasrv.NodeID, longest time.Duration) {
+	own := r.Nodes[id]
+	isNew := false
 	for _, p := range own.Report.GetUnreachablePeers() {
 		peer := Party{Node: metasrv.NodeID(p.GetNodeId())}
 		n, known := r.Nodes[peer.Node]
 		onTime := r.isPinged(n) && r.Now.Sub(n.ReportedAt) <= r.Interval*7/5 || !known && r.Now.Sub(termStart) < r.maxAge()
 		if onTime && !v.Of(peer).BlocksRequests() {
+			lost = append(lost, peer.Node)
+			longest = max(longest, millis(p.GetDurationMs()))
 			silence := min(millis(p.GetDurationMs()), r.Now.Sub(own.UpSince))
-			lost, longest = lost+1, max(longest, silence)
 			isNew = isNew || min(own.discount(silence), n.discount(silence)) < max(maxHoldTime, 3*r.maxAge())
 		}
 	}
-	return lost >= minWitnesses && isNew, longest
+	if len(lost) < minWitnesses || !isNew {
+		return nil, 0
+	}
+	return lost, longest
+}
+
+// hold lets the in-sync changes of a node wait a little after its links to peers have recovered,
+// because the node then withdraws them.
+type hold struct {
+	peers []metasrv.NodeID
+	until time.Time
+}
+
+// lasts reports whether h is in effect. Peers that have not reported in this term are away
+// themselves, so they hold nothing up.
+func (r Reports) lasts(h hold) bool {
+	witnesses := 0
+	for _, peer := range h.peers {
+		if _, known := r.Nodes[peer]; known {
+			witnesses++
+		}
+	}
+	return witnesses >= minWitnesses && r.Now.Before(h.until)
 }

@@ -75,7 +75,7 @@ func (g *Registry) RecordNode(id metasrv.NodeID, n Node) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	before, known := g.nodes[id]
-	n.UpSince, n.Restarts, n.heldUntil = before.UpSince, before.Restarts, before.heldUntil
+	n.UpSince, n.Restarts, n.hold = before.UpSince, before.Restarts, before.hold
 	if n.Incarnation != before.Incarnation || !g.reports(n.ReportedAt).isCurrent(before) {
 		n.UpSince = n.ReportedAt
 	}
@@ -186,12 +186,12 @@ func (g *Registry) AwaitsVerdict(id metasrv.NodeID, now time.Time) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	r := g.reports(now)
-	mayBeCutOff, silence := r.mayBeCutOff(id, g.Verdict(), g.termStart)
-	if n := g.nodes[id]; mayBeCutOff && silence >= time.Second {
-		n.heldUntil = now.Add(r.maxAge()) // if the links recover, the node withdraws its changes
+	lost, silence := r.newlyLostPeers(id, g.Verdict(), g.termStart)
+	if n := g.nodes[id]; len(lost) > 0 && silence >= time.Second {
+		n.hold = hold{peers: lost, until: now.Add(r.maxAge())}
 		g.nodes[id] = n
 	}
-	return !g.paused && (mayBeCutOff || now.Before(g.nodes[id].heldUntil))
+	return !g.paused && (len(lost) > 0 || r.lasts(g.nodes[id].hold))
 }
 
 // IsOverloaded reports whether load explains the delays of a node.
