@@ -31,6 +31,7 @@ type Client struct {
 	identities    clusterIdentityTracker
 
 	wrongAddresses wrongAddressQueue
+	watches        openWatches
 
 	// baseCtx is cancelled by Close, which aborts all calls.
 	baseCtx context.Context

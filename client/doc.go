@@ -31,6 +31,7 @@
 //
 // After a member has been silent, the client probes all other members at once, and prefers those
 // that respond. So a silent zone with several members costs a call only one timeout.
+// [Client.CheckWatches] moves watches away from a silent member.
 //
 // If a connection leads to the wrong member, the client resolves the host name again and redials.
 // If the leader's own address is unreachable, it redials a load balancer until it reaches the

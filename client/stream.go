@@ -93,6 +93,7 @@ type watchStream struct {
 	mu            sync.Mutex // guards current for Header and Trailer
 	current       grpc.ClientStream
 	cancelCurrent context.CancelFunc // cancels current
+	currentCtx    context.Context
 }
 
 func (c *Client) newWatchStream(
@@ -141,7 +142,8 @@ func (s *watchStream) openWithRetries() error {
 
 // open opens a stream to the currently selected member and sends the request.
 func (s *watchStream) open() error {
-	ctx, cancel := context.WithCancel(s.ctx)
+	ctx, interrupt := context.WithCancelCause(s.ctx)
+	cancel := func() { interrupt(nil) }
 	s.tokenChanges = s.client.token.changes.Load()
 	// Limit the connection wait with a timer, because a context deadline would also end the stream.
 	late := time.AfterFunc(s.client.cfg.AttemptTimeout, cancel)
@@ -163,8 +165,12 @@ func (s *watchStream) open() error {
 		cancel()
 		return err
 	}
+	if isWatch(s.method) {
+		s.client.watches.add(ctx, s.picker.target, interrupt)
+	}
 	s.mu.Lock()
 	s.current, s.cancelCurrent = stream, cancel
+	s.currentCtx = ctx
 	s.mu.Unlock()
 	return nil
 }
@@ -203,6 +209,9 @@ func (s *watchStream) RecvMsg(m any) error {
 				s.responded = true
 				return nil
 			}
+		}
+		if status.Code(err) == codes.Canceled && errors.Is(context.Cause(s.currentCtx), errWatchedMemberSilent) {
+			err = errWatchedMemberSilent
 		}
 		s.cancelCurrent()
 		if errors.Is(err, io.EOF) {

@@ -215,6 +215,9 @@ func (f *Frontend) reportFailures(ctx context.Context) {
 	var reportedAt time.Time
 	for sleep.For(ctx, ping.RoundInterval) {
 		failures := f.requests.current()
+		if len(failures) > 0 {
+			f.client.CheckWatches() // the new route must not wait at a member in the datanode's zone
+		}
 		if f.cfg.Pinger != nil {
 			for _, failed := range failures {
 				pings.Watch(peerOf(failed.to))
