@@ -76,6 +76,7 @@ type cluster struct {
 }
 
 type node struct {
+	zone    string
 	id      metasrv.NodeID
 	ip, dir string
 	host    *memnet.Host
@@ -132,14 +133,15 @@ func simulateNewCluster(t *testing.T, k kind, test func(t *testing.T, c *cluster
 		c := &cluster{t: t}
 		c.run = k(c)
 		c.member = membertest.Start(t, c.memberConfig())
-		c.runWithNodes(test)
+		c.runWithNodes(make([]string, 3), test)
 	})
 }
 
-// runWithNodes starts the datanodes and the frontend, and runs a test.
-func (c *cluster) runWithNodes(test func(t *testing.T, c *cluster)) {
-	for range 3 {
-		c.newNode()
+// runWithNodes starts the frontend and a datanode for each of the zones, which may be empty, and
+// runs a test.
+func (c *cluster) runWithNodes(zones []string, test func(t *testing.T, c *cluster)) {
+	for _, zone := range zones {
+		c.newNode().zone = zone
 	}
 	for _, n := range c.nodes {
 		c.start(n)
@@ -185,6 +187,9 @@ func (c *cluster) start(n *node) {
 	began, cfg := time.Now(), Config{Listener: listener, SnapshotBytes: 1, LogBytes: 4 << 10, MaxLogBytes: tinyLogLimit, Metrics: n.metrics}
 	cfg.ID, cfg.Dir, cfg.Addr, cfg.Metasrv, cfg.Logger = n.id, n.dir, n.ip+":1", c.clientConfig(n.host), c.logger()
 	cfg.DialOptions, cfg.Keeper = cfg.Metasrv.DialOptions, client.NewRegionKeeperWithClock(func() time.Duration { return time.Since(began) })
+	if n.zone != "" {
+		cfg.Labels = map[string]string{"zone": n.zone}
+	}
 	cfg.PaceWrites = func() bool { return true } // the default depends on the machine
 	ctx, cancel := context.WithCancel(c.t.Context())
 	var running sync.WaitGroup

@@ -16,17 +16,32 @@ import (
 	"github.com/metasrv/metasrv/server"
 )
 
-// zoneHosts has the member and the datanode of each zone. The frontend is in the first zone.
-var zoneHosts = [][]string{{memberHost, "10.0.0.1", frontendHost}, {"10.0.0.101", "10.0.0.2"}, {"10.0.0.102", "10.0.0.3"}}
+// zoneHosts has the member and the two datanodes of each zone. The frontend is in the first zone.
+var zoneHosts = [][]string{
+	{memberHost, "10.0.0.1", "10.0.0.4", frontendHost},
+	{"10.0.0.101", "10.0.0.2", "10.0.0.5"},
+	{"10.0.0.102", "10.0.0.3", "10.0.0.6"},
+}
 
-// simulateZones runs a test with a member and a datanode in each of three zones. The last zone
-// has the metasrv leader, and the leader of the only region of the table "t".
-func simulateZones(t *testing.T, test func(t *testing.T, c *cluster)) {
+// zoneLayout describes a cluster in three zones.
+type zoneLayout struct {
+	// roundTrip is the delay between any two zones.
+	roundTrip time.Duration
+	// leaderZone is the zone that leads the region.
+	leaderZone string
+}
+
+// simulateZones runs a test in the zones a, b and c. Zone c has the metasrv leader. The table "t"
+// has one region.
+func simulateZones(t *testing.T, layout zoneLayout, test func(t *testing.T, c *cluster)) {
 	t.Helper()
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{t: t, otherMembers: []string{zoneHosts[1][0] + ":1", zoneHosts[2][0] + ":1"}}
 		c.run = inMemory(c)
+		for zone := range zoneHosts {
+			betweenZones(zone, func(from, to string) { c.net.Delay(from, to, layout.roundTrip/2) })
+		}
 		var configs []server.Config
 		var founders []raftfsm.Server
 		for i, hosts := range zoneHosts {
@@ -40,11 +55,16 @@ func simulateZones(t *testing.T, test func(t *testing.T, c *cluster)) {
 			cfg.InitialCluster = founders
 			membertest.Open(t, cfg)
 		}
-		c.runWithNodes(func(t *testing.T, c *cluster) {
+		c.runWithNodes([]string{"a", "b", "c", "a", "b", "c"}, func(t *testing.T, c *cluster) {
 			time.Sleep(10 * time.Second)
 			c.must(c.CreateTable(t.Context(), frontend.KeyValueTable("t", 1, 3)))
 			c.count(1, nil)
-			c.moveLeaderTo(c.node(3))
+			leader, followers := c.rolesOfFirstRegion()
+			for _, n := range append(followers, leader) {
+				if n.zone == layout.leaderZone {
+					c.moveLeaderTo(n)
+				}
+			}
 			testwait.Poller{Timeout: time.Minute, Interval: time.Second}.Until(t, "the chosen member leads", func() bool {
 				_, err := c.Metasrv().Maintenance().TransferLeadership(t.Context(), &metasrvpb.TransferLeadershipRequest{Id: configs[2].NodeID})
 				return err == nil
@@ -81,30 +101,43 @@ func (c *cluster) flapNotices() []string {
 	return slices.DeleteFunc(health.GetNotices(), func(text string) bool { return !strings.Contains(text, " flapping") })
 }
 
-// maxZoneStall is how long writes may wait after a zone was cut off.
-const maxZoneStall = 6 * time.Second
+// forEachLayout runs a test for near and far zones, with the region leader inside and outside the
+// last zone.
+func forEachLayout(t *testing.T, test func(t *testing.T, c *cluster, maxStall time.Duration)) {
+	t.Parallel()
+	for _, distance := range []struct{ roundTrip, maxStall time.Duration }{
+		{2 * time.Millisecond, 6 * time.Second},
+		{80 * time.Millisecond, 8 * time.Second}, // an election takes a second longer
+	} {
+		for _, leaderZone := range []string{"a", "c"} {
+			t.Run(fmt.Sprintf("%s apart, led from %s", distance.roundTrip, leaderZone), func(t *testing.T) {
+				simulateZones(t, zoneLayout{distance.roundTrip, leaderZone}, func(t *testing.T, c *cluster) { test(t, c, distance.maxStall) })
+			})
+		}
+	}
+}
 
-func TestWritesResumeWithoutTheZoneOfTheLeaders(t *testing.T) {
-	simulateZones(t, func(t *testing.T, c *cluster) {
-		slowest := c.underLoad(200*time.Millisecond, func() { c.flapLastZone(8*time.Second, 8*time.Second, 1) })
+func TestWritesResumeWithoutTheZoneOfTheMetasrvLeader(t *testing.T) {
+	forEachLayout(t, func(t *testing.T, c *cluster, maxStall time.Duration) {
+		slowest := c.underLoad(200*time.Millisecond, func() { c.flapLastZone(12*time.Second, 12*time.Second, 1) })
 		t.Log("the slowest write took", slowest)
-		if slowest > maxZoneStall {
+		if slowest > maxStall {
 			t.Errorf("a write took %s", slowest)
 		}
 	})
 }
 
 func TestWritesStopWaitingForAFlappingZone(t *testing.T) {
-	simulateZones(t, func(t *testing.T, c *cluster) {
+	forEachLayout(t, func(t *testing.T, c *cluster, maxStall time.Duration) {
 		first := c.underLoad(200*time.Millisecond, func() { c.flapLastZone(3*time.Second, 6*time.Second, 5) })
-		if first > maxZoneStall {
+		if first > maxStall {
 			t.Errorf("a write took %s during the first outages", first)
 		}
 		later := c.underLoad(200*time.Millisecond, func() { c.flapLastZone(3*time.Second, 6*time.Second, 2) })
 		if later > 500*time.Millisecond {
 			t.Errorf("a write took %s during the probation", later)
 		}
-		if notices := c.flapNotices(); len(notices) != 1 || !strings.HasPrefix(notices[0], "datanode 3 ") {
+		if notices := c.flapNotices(); len(notices) != 1 || !strings.HasPrefix(notices[0], `zone "c" `) {
 			t.Errorf("the notices are %q", notices)
 		}
 	})

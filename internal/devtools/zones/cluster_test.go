@@ -36,9 +36,11 @@ var zoneNames = []string{"a", "b", "c"}
 type layout struct {
 	// members is 3 by default.
 	members int
-	// With regions, each zone has a datanode, and each region of the table has a replica in each
+	// With regions, each zone has datanodes, and each region of the table has a replica in each
 	// zone.
 	regions uint32
+	// datanodes is 3 by default.
+	datanodes int
 	// roundTrip is the delay between any two zones, 2 ms by default.
 	roundTrip time.Duration
 	tls       bool
@@ -84,6 +86,7 @@ func start(t *testing.T, l layout) *cluster {
 	t.Parallel()
 	began := time.Now()
 	l.members = cmp.Or(l.members, 3)
+	l.datanodes = cmp.Or(l.datanodes, 3)
 	l.roundTrip = cmp.Or(l.roundTrip, 2*time.Millisecond)
 	c := &cluster{layout: l, t: t, net: hosts.New(seed.ForSingleRun(t)), clients: map[string]*zoneClient{}}
 	t.Cleanup(func() { c.must(c.net.Close()) })
@@ -131,8 +134,10 @@ func (c *cluster) addHosts() {
 		m := localcluster.Member{ID: id, GRPC: host.Addr(3002), Raft: host.Addr(3003), HTTP: host.Addr(3004)}
 		c.members = append(c.members, &member{Member: m, host: host})
 	}
-	for i, zone := range zoneNames {
-		c.nodes = append(c.nodes, c.addHost(fmt.Sprint("datanode-", i+1), zone))
+	for i := range c.datanodes {
+		c.nodes = append(c.nodes, c.addHost(fmt.Sprint("datanode-", i+1), zoneNames[i%len(zoneNames)]))
+	}
+	for _, zone := range zoneNames {
 		c.clients[zone] = &zoneClient{host: c.addHost("client-"+zone, zone)}
 	}
 	c.net.Delay(c.net.Zones("a"), c.others("a"), c.roundTrip)

@@ -12,6 +12,9 @@ import (
 const (
 	// resumeBound is the longest stall of writes in the zones that work.
 	resumeBound = 6 * time.Second
+	// farResumeBound replaces it for zones that are farRoundTrip apart, where an election takes a
+	// second longer.
+	farResumeBound, farRoundTrip = 8 * time.Second, 80 * time.Millisecond
 	// A flapping zone is away for flapTime, and then back for flapTime.
 	flapTime = 3 * time.Second
 )
@@ -31,18 +34,21 @@ func TestZoneIsCutOffAndFlaps(t *testing.T) {
 		layout    layout
 		cut, flap cutter
 	}{
-		{"plain", layout{regions: 3}, (*hosts.Network).Cut, (*hosts.Network).Cut},
-		{"TLS", layout{regions: 3, tls: true}, (*hosts.Network).Cut, (*hosts.Network).Cut},
-		{"five members", layout{regions: 3, members: 5}, (*hosts.Network).Cut, (*hosts.Network).Cut},
-		{"example database", layout{regions: 3, tsdb: true}, (*hosts.Network).Cut, (*hosts.Network).Cut},
-		{"one way", layout{regions: 3}, cutOutgoing, cutIncoming},
+		{"plain", layout{}, (*hosts.Network).Cut, (*hosts.Network).Cut},
+		{"TLS", layout{tls: true}, (*hosts.Network).Cut, (*hosts.Network).Cut},
+		{"five members", layout{members: 5}, (*hosts.Network).Cut, (*hosts.Network).Cut},
+		{"example database", layout{tsdb: true}, (*hosts.Network).Cut, (*hosts.Network).Cut},
+		{"80 ms apart", layout{roundTrip: farRoundTrip}, (*hosts.Network).Cut, (*hosts.Network).Cut},
+		{"one way", layout{}, cutOutgoing, cutIncoming},
 	} {
 		t.Run(test.name, func(t *testing.T) {
+			test.layout.regions = 6
+			test.layout.datanodes = 6
 			c := start(t, test.layout)
 			loads := []*load{c.writeRows(zoneNames...), c.writeMetadata(zoneNames...)}
 			c.failZone("a", "is cut off", loads, func() {
 				test.cut(c.net, c.net.Zones("a"), c.others("a"))
-				time.Sleep(resumeBound + 2*time.Second)
+				time.Sleep(c.maxStall() + 2*time.Second)
 				c.net.Heal()
 			})
 			c.awaitWrites("a")
@@ -54,6 +60,13 @@ func TestZoneIsCutOffAndFlaps(t *testing.T) {
 			}
 		})
 	}
+}
+
+func (c *cluster) maxStall() time.Duration {
+	if c.roundTrip == farRoundTrip {
+		return farResumeBound
+	}
+	return resumeBound
 }
 
 // failZone moves leaders into a zone, calls fault, and checks the stalls in the other zones.
@@ -70,7 +83,7 @@ func (c *cluster) failZone(zone, what string, loads []*load, fault func()) {
 	fault()
 	for _, l := range loads {
 		l.awaitFlowing(working...)
-		c.checkBound(fmt.Sprintf("the longest stall of %s while zone %s %s", l.name, zone, what), l.stallsSince(began, working...).longest(), resumeBound)
+		c.checkBound(fmt.Sprintf("the longest stall of %s while zone %s %s", l.name, zone, what), l.stallsSince(began, working...).longest(), c.maxStall())
 	}
 }
 
@@ -85,7 +98,7 @@ func (c *cluster) flap(zone string, times int, cut cutter) {
 
 // Three zones are 80 ms apart, and lose 1 % of their packets.
 func TestDistanceAndLossDisturbNothing(t *testing.T) {
-	c := start(t, layout{regions: 6, roundTrip: 80 * time.Millisecond})
+	c := start(t, layout{regions: 6, datanodes: 6, roundTrip: farRoundTrip})
 	loads := []*load{c.writeRows(zoneNames...), c.writeMetadata(zoneNames...)}
 	_, leader := c.awaitLeader(setupTimeout, c.members...)
 	began := time.Now()

@@ -97,6 +97,30 @@ func TestLossyLeaderGivesWay(t *testing.T) {
 	puts.checkHistory()
 }
 
+// The metasrv leader sends 3 MB to each follower, over 20 Mbit/s for both.
+func TestLargePutsKeepTheLeader(t *testing.T) {
+	c := start(t, layout{roundTrip: 30 * time.Millisecond})
+	_, leader := c.awaitLeader(setupTimeout, c.members...)
+	c.net.Limit(c.net.Zones("a"), c.others("a"), 20e6)
+	value := make([]byte, 1e6)
+	began := time.Now()
+	var puts sync.WaitGroup
+	for i := range 3 {
+		puts.Go(func() {
+			if err := c.clients["a"].metadata.Write(t.Context(), fmt.Sprint("large", i), string(value)); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	puts.Wait()
+	c.logf("MEASURED the puts: %s", since(began))
+	time.Sleep(3 * time.Second)
+	c.checkStillLeads(leader, c.members...)
+	for _, event := range c.eventsSince(began, "leader_elected") {
+		t.Error(event.GetMessage())
+	}
+}
+
 // The metasrv leader is in zone a. Zone c reaches both other zones.
 func TestOneBrokenLinkCostsNoZone(t *testing.T) {
 	c := start(t, layout{regions: 3})

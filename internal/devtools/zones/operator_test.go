@@ -217,7 +217,7 @@ func leaderOf(region *metasrvpb.RegionInfo) uint64 {
 	return 0
 }
 
-// ensureRegionLeader moves the leader of the first region to a datanode that leads no region.
+// ensureRegionLeader moves a leader to a datanode that leads no region.
 func (c *cluster) ensureRegionLeader(node uint64) {
 	c.t.Helper()
 	c.await(fmt.Sprint("datanode ", node, " leads a region"), setupTimeout, func(context.Context) error {
@@ -225,8 +225,13 @@ func (c *cluster) ensureRegionLeader(node uint64) {
 		if slices.ContainsFunc(regions, func(r *metasrvpb.RegionInfo) bool { return leaderOf(r) == node }) {
 			return nil
 		}
-		first := metasrv.RegionID(regions[0].GetRegionId())
-		return errors.New(c.metactl("region", "transfer-leader", first.String(), "--to", fmt.Sprint(node), "--wait").output)
+		isOnNode := func(r *metasrvpb.Replica) bool { return r.GetPeer().GetId() == node }
+		i := slices.IndexFunc(regions, func(r *metasrvpb.RegionInfo) bool { return slices.ContainsFunc(r.GetReplicas(), isOnNode) })
+		if i < 0 {
+			return errors.New("it has no replica")
+		}
+		region := metasrv.RegionID(regions[i].GetRegionId())
+		return errors.New(c.metactl("region", "transfer-leader", region.String(), "--to", fmt.Sprint(node), "--wait").output)
 	})
 	c.awaitInSync()
 }
