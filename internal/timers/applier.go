@@ -14,7 +14,20 @@ const recordKey = "timers/nodes"
 
 // NewApplier returns the applier of STORE_TIMERS.
 func NewApplier() state.Applier {
-	return state.NewApplier(state.On(storagepb.CommandKind_COMMAND_KIND_STORE_TIMERS, store).Since(MinVersion))
+	return state.NewApplier(state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_STORE_TIMERS, store).Since(MinVersion), requiredVersion))
+}
+
+// ProbationMinVersion is the cluster version from which the probations of flapping nodes are
+// stored.
+const ProbationMinVersion = 6
+
+func requiredVersion(cmd *storagepb.Timers) uint32 {
+	for _, timer := range cmd.GetTimers() {
+		if timer.GetKind() == storagepb.TimerKind_TIMER_KIND_NODE_FLAPPING {
+			return ProbationMinVersion
+		}
+	}
+	return MinVersion
 }
 
 func store(tx state.Tx, cmd *storagepb.Timers) (*emptypb.Empty, error) {

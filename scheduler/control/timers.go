@@ -39,10 +39,6 @@ func (t *Term) Downtime(s heartbeat.NodeStatus, now time.Time) time.Duration {
 	return t.Timers.Update(key, s.Record.GetIncarnation(), silence)
 }
 
-// probationMinVersion is the cluster version from which the probations of flapping nodes are
-// stored.
-const probationMinVersion = 6
-
 func probationKey(node uint64) timers.Key {
 	return timers.Key{Kind: storagepb.TimerKind_TIMER_KIND_NODE_FLAPPING, ID: node}
 }
@@ -113,7 +109,7 @@ func (t *Term) storeTimersOnce(ctx context.Context, force bool) error {
 	}
 	for _, s := range nodes {
 		t.Downtime(s, now)
-		if view.ClusterVersion() >= probationMinVersion {
+		if view.ClusterVersion() >= timers.ProbationMinVersion {
 			t.updateProbationTimer(s, now)
 		}
 	}
