@@ -38,7 +38,7 @@ type electionManager struct {
 // observeVoteLatency adapts the election timeout to the measured latency of a vote request.
 func (el *electionManager) observeVoteLatency(took time.Duration) {
 	usual := el.timing.Election
-	if took > usual {
+	if took > el.minTimeout(el.group.raft.ReloadableConfig()) {
 		el.log.Warn("a vote took longer than an election may take, probably because of a slow disk, so the next election gets more time",
 			"vote", took, "election", usual)
 	}
@@ -54,11 +54,11 @@ func (el *electionManager) minTimeout(c raft.ReloadableConfig) time.Duration {
 	return el.timing.Election + c.HeartbeatTimeout - el.timing.Heartbeat
 }
 
-// roundTrip returns the longest round trip that this member's timeouts must cover: to a majority,
-// or to the metasrv leader.
+// roundTrip returns the longest round trip that this member's timeouts must cover: to the metasrv
+// leader, or to a majority once a near voter has failed.
 func (el *electionManager) roundTrip() time.Duration {
 	_, leader := el.group.raft.LeaderWithID()
-	return max(el.links.positionOf(el.id).Majority, el.links.roundTripTo(leader))
+	return max(el.links.positionOf(el.id).Fallback, el.links.roundTripTo(leader))
 }
 
 // runTimeoutResetLoop lets the backoff decay, adapts the timeouts to the round trip, and removes

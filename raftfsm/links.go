@@ -20,7 +20,8 @@ import (
 
 // Each member pings each other member, over a connection that carries nothing else. The response
 // has the other member's links, so each member knows all links of the cluster. Both messages are
-// small, so they pass where large packets are dropped.
+// small, so they pass where large packets are dropped. Padded pings on a second connection find
+// such links, also while nothing large is written.
 
 const (
 	// pingInterval is the time between two pings, and shortPingInterval the time while a link needs
@@ -30,6 +31,9 @@ const (
 	basePingTimeout = time.Second
 	// connectRoundTrips covers TCP, TLS and the first request.
 	connectRoundTrips = 4
+	// paddingBytes makes a ping larger than a packet of an ordinary network. paddedPingInterval is
+	// the time between two such pings.
+	paddingBytes, paddedPingInterval = 2048, 2 * time.Second
 	// maxTimerDelay is how late a timer may fire before this process counts as short of CPU.
 	maxTimerDelay = 40 * time.Millisecond
 )
@@ -43,6 +47,8 @@ type peerLink struct {
 	reportsProgress bool
 	// receivingAt is when it has last said that it receives or stores raft messages.
 	receivingAt time.Time
+	// saturatedAt is when it has last said that a large transfer arrives.
+	saturatedAt time.Time
 	// failed is true if the last ping has failed.
 	failed bool
 }
@@ -67,7 +73,11 @@ func (lm *linkMonitor) run(ctx context.Context) {
 	for range sleep.NowAndEvery(ctx, pingInterval) {
 		for _, s := range lm.group.configuration().Servers {
 			if link := lm.addLink(s.ID); link != nil {
-				pingers.Go(func() { lm.pingWhileMember(ctx, s.ID, link) })
+				pingers.Go(func() { lm.pingWhileMember(ctx, s.ID, link, lm.pingPadded) })
+				pingers.Go(func() {
+					lm.pingWhileMember(ctx, s.ID, link, lm.ping)
+					lm.removeLink(s.ID)
+				})
 			}
 		}
 	}
@@ -84,22 +94,44 @@ func (lm *linkMonitor) addLink(id raft.ServerID) *peerLink {
 	return lm.links[id]
 }
 
-func (lm *linkMonitor) pingWhileMember(ctx context.Context, id raft.ServerID, link *peerLink) {
-	conn := &peernet.Link{Client: lm.peers.client}
-	defer conn.Close()
-	for ctx.Err() == nil {
-		server, isMember := findServer(lm.group.configuration(), string(id))
-		if !isMember {
-			break
-		}
-		sleep.For(ctx, lm.ping(ctx, conn, server, link))
-	}
+func (lm *linkMonitor) removeLink(id raft.ServerID) {
 	lm.mu.Lock()
 	defer lm.mu.Unlock()
 	delete(lm.links, id)
 }
 
-// ping sends one ping, and records the result. It returns the time until the next ping.
+// pinger sends one ping, and records the result. It returns the time until the next ping.
+type pinger func(ctx context.Context, conn *peernet.Link, to raft.Server, link *peerLink) time.Duration
+
+func (lm *linkMonitor) pingWhileMember(ctx context.Context, id raft.ServerID, link *peerLink, ping pinger) {
+	conn := &peernet.Link{Client: lm.peers.client}
+	defer conn.Close()
+	for ctx.Err() == nil {
+		server, isMember := findServer(lm.group.configuration(), string(id))
+		if !isMember {
+			return
+		}
+		sleep.For(ctx, ping(ctx, conn, server, link))
+	}
+}
+
+// pingPadded is the pinger that finds dropped large packets.
+func (lm *linkMonitor) pingPadded(ctx context.Context, conn *peernet.Link, to raft.Server, link *peerLink) time.Duration {
+	request := lm.peers.termRequest(string(to.ID))
+	request.GetTerm().Ping = &peerpb.PingRequest{Padding: make([]byte, paddingBytes)}
+	timeout := basePingTimeout + connectRoundTrips*lm.roundTripTo(to.ID)
+	began := time.Now()
+	_, err := conn.Call(ctx, string(to.Address), timeout, request)
+	now := time.Now()
+
+	lm.mu.Lock()
+	defer lm.mu.Unlock()
+	isExcused := link.saturatedAt.After(began) || lm.group.mux.Intake().Saturated
+	link.meter.RecordPadded(began, now, err != nil && now.Sub(began) >= timeout && !isExcused)
+	return paddedPingInterval - now.Sub(began)
+}
+
+// ping is the pinger that measures round trips and loss.
 func (lm *linkMonitor) ping(ctx context.Context, conn *peernet.Link, to raft.Server, link *peerLink) time.Duration {
 	request := lm.peers.termRequest(string(to.ID))
 	request.GetTerm().Ping = &peerpb.PingRequest{CampaignTerm: lm.successor.Load().termFor(to.ID)}
@@ -126,6 +158,9 @@ func (lm *linkMonitor) ping(ctx context.Context, conn *peernet.Link, to raft.Ser
 	}
 	pong := response.GetTerm().GetPing()
 	link.links, link.reportsProgress = pong.GetLinks(), pong != nil
+	if pong.GetSaturated() {
+		link.saturatedAt = now
+	}
 	if pong.GetReceiving() {
 		link.receivingAt = now
 	}

@@ -393,3 +393,44 @@ func TestCutsDoNotLengthenTheElectionTimeout(t *testing.T) {
 		})
 	})
 }
+
+// The large writes of clients don't reach such a member either, so its log never gets stuck.
+func TestIdleLeaderThatDropsLargePacketsStepsDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, apart(2*time.Millisecond))
+		at, leader := c.settledLeader()
+		c.dropLargeAt(at)
+		if took := c.awaitLeaderExcept(at); took > 8*time.Second {
+			t.Errorf("another member leads after %s", took)
+		}
+		c.wantCalm(20 * time.Second)
+		wantLinks := func(want peerpb.LinkState) {
+			for _, l := range leader.Links() {
+				if l.GetState() != want {
+					t.Errorf("the link to %s is %s, want %s", l.GetMemberId(), l.GetState(), want)
+				}
+			}
+		}
+		wantLinks(peerpb.LinkState_LINK_STATE_STALLED)
+		c.eachLink([]int{at}, func(from, to string) { c.net.DropLarge(from, to, 0) })
+		time.Sleep(5 * time.Second)
+		wantLinks(peerpb.LinkState_LINK_STATE_UP)
+	})
+}
+
+func TestSuccessorKeepsItsMajorityWithAFarMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, apart(2*time.Millisecond))
+		at, leader := c.leader()
+		far := (at + 1) % 3
+		c.eachLink([]int{far}, func(from, to string) { c.net.Delay(from, to, 150*time.Millisecond) })
+		c.writeFor(20 * time.Second)
+		term := c.term()
+		leader.Resign(t.Context())
+		c.stop(at)
+		c.writeFor(10 * time.Second)
+		if c.term() != term+1 {
+			t.Errorf("the handover has taken %d terms", c.term()-term)
+		}
+	})
+}

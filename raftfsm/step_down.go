@@ -108,7 +108,7 @@ func (sd *stepDownMonitor) reasonToStepDown() string {
 	case len(sd.stalledVoters()) > 0:
 		return "its log entries don't reach a majority"
 	case sd.links.positionOf(sd.id).Poor:
-		return "its links to the other members lose packets"
+		return "its links to the other members lose packets, or drop large ones"
 	}
 	return ""
 }

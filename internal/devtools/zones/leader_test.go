@@ -58,6 +58,16 @@ func TestLeaderThatDropsLargePacketsGivesWay(t *testing.T) {
 	puts.checkHistory()
 }
 
+// The large puts of clients don't reach m1 either, so its log stays free.
+func TestIdleLeaderThatDropsLargePacketsGivesWay(t *testing.T) {
+	c := start(t, layout{})
+	began := time.Now()
+	c.net.DropLarge(hosts.Group{c.members[0].host}, c.net.Zones(zoneNames...), 1400)
+	c.awaitLeader(2*giveWayBound, c.members[1:]...)
+	c.checkBound("the time until another member leads", time.Since(began), giveWayBound)
+	c.must(c.clients["b"].metadata.Write(t.Context(), "large", strings.Repeat("x", 4000)))
+}
+
 // m3 has stopped, so no other member can replace the metasrv leader.
 func TestStatusShowsThatNothingCommits(t *testing.T) {
 	c := start(t, layout{})

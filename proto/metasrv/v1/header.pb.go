@@ -89,7 +89,7 @@ const (
 	MemberLink_STATE_LOSSY MemberLink_State = 2
 	// Pings get no responses.
 	MemberLink_STATE_DOWN MemberLink_State = 3
-	// Pings pass, but the entries of the metasrv leader don't, as when large packets are dropped.
+	// Small pings pass, but large ones or the entries of the metasrv leader don't.
 	MemberLink_STATE_STALLED MemberLink_State = 4
 )
 

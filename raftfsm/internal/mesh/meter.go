@@ -30,6 +30,8 @@ const (
 	// settleTime is how long a link must work after a cut before it is up. So a link that flaps is
 	// never up.
 	settleTime = 5 * time.Second
+	// minDrops is how many padded pings in a row must time out before a link is stalled.
+	minDrops = 2
 )
 
 // sample is the result of a ping. took is 0 if the ping has timed out.
@@ -49,6 +51,10 @@ type Meter struct {
 	// cutAt is when a ping has last timed out while the link was down. It is zero again once the
 	// link has settled.
 	cutAt time.Time
+	// passedAt is the start of the last ping that got a response. drops counts the padded pings in
+	// a row that have timed out while others passed.
+	passedAt time.Time
+	drops    int
 }
 
 // Fastest returns the shortest recent round trip, or 0 if there is none.
@@ -81,6 +87,7 @@ func (m *Meter) sortedTimes() (times []time.Duration) {
 // something else than the link may have delayed the ping, so a late one doesn't count.
 func (m *Meter) RecordResponse(began, now time.Time, excused bool) {
 	m.failingSince, m.down = time.Time{}, false
+	m.passedAt = began
 	if now.Sub(m.cutAt) >= settleTime {
 		m.cutAt = time.Time{}
 	}
@@ -108,6 +115,16 @@ func (m *Meter) RecordFailure(began, now time.Time, timedOut bool) {
 	m.down = now.Sub(m.failingSince) >= downAfter
 	if m.down && timedOut {
 		m.cutAt = now
+	}
+}
+
+// RecordPadded records a ping of several packets, which began at began and has ended at now. Its
+// timeout counts only if a small ping has passed in its second half.
+func (m *Meter) RecordPadded(began, now time.Time, timedOut bool) {
+	if timedOut && m.passedAt.Sub(began) > now.Sub(began)/2 {
+		m.drops++
+	} else {
+		m.drops = 0
 	}
 }
 
@@ -144,6 +161,8 @@ func (m *Meter) State() peerpb.LinkState {
 		return peerpb.LinkState_LINK_STATE_DOWN
 	case m.lossy:
 		return peerpb.LinkState_LINK_STATE_LOSSY
+	case m.drops >= minDrops:
+		return peerpb.LinkState_LINK_STATE_STALLED
 	case len(m.window) < minPings, m.WasCut():
 		return peerpb.LinkState_LINK_STATE_UNSPECIFIED
 	}

@@ -22,6 +22,8 @@ type Position struct {
 	// Majority is the round trip in which the member hears from a majority. It is 0 if that is
 	// unknown. A link that is down counts with its last round trip, because its member may return.
 	Majority time.Duration
+	// Fallback is like Majority, after the failure of one of the voters in that majority.
+	Fallback time.Duration
 }
 
 // Voters has the links that each voter has reported, by the voter's id.
@@ -46,7 +48,7 @@ func (voters Voters) PositionOf(id, without string) Position {
 			p.Down++
 		case state == peerpb.LinkState_LINK_STATE_UNSPECIFIED:
 			unmeasured++
-		case state == peerpb.LinkState_LINK_STATE_LOSSY, voters.findsLossy(l.GetMemberId(), id):
+		case isFaulty(state), voters.findsFaulty(l.GetMemberId(), id):
 			p.Reached++
 		default:
 			p.Reached++
@@ -57,16 +59,20 @@ func (voters Voters) PositionOf(id, without string) Position {
 	p.Poor = p.Known && up+unmeasured < needed
 	if slices.Sort(roundTrips); needed > 0 && len(roundTrips) >= needed {
 		p.Majority = roundTrips[needed-1]
+		p.Fallback = roundTrips[min(needed, len(roundTrips)-1)]
 	}
 	return p
 }
 
-// findsLossy reports whether the voter from finds its link to the member to lossy. Either end of a
-// link may notice that first.
-func (voters Voters) findsLossy(from, to string) bool {
-	return slices.ContainsFunc(voters[from], func(l *peerpb.Link) bool {
-		return l.GetMemberId() == to && l.GetState() == peerpb.LinkState_LINK_STATE_LOSSY
-	})
+// isFaulty reports whether a link passes pings, but loses packets or drops large ones.
+func isFaulty(state peerpb.LinkState) bool {
+	return state == peerpb.LinkState_LINK_STATE_LOSSY || state == peerpb.LinkState_LINK_STATE_STALLED
+}
+
+// findsFaulty reports whether the voter from finds its link to the member to faulty. Either end of
+// a link may notice that first.
+func (voters Voters) findsFaulty(from, to string) bool {
+	return slices.ContainsFunc(voters[from], func(l *peerpb.Link) bool { return l.GetMemberId() == to && isFaulty(l.GetState()) })
 }
 
 // ReachesMoreThan reports whether p surely reaches more voters than other. voters is their number.

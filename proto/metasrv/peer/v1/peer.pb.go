@@ -34,7 +34,7 @@ const (
 	LinkState_LINK_STATE_LOSSY LinkState = 2
 	// Pings get no responses.
 	LinkState_LINK_STATE_DOWN LinkState = 3
-	// Pings pass, but the entries of the metasrv leader don't, as when large packets are dropped.
+	// Small pings pass, but large ones or the entries of the metasrv leader don't.
 	LinkState_LINK_STATE_STALLED LinkState = 4
 )
 
@@ -711,7 +711,9 @@ type PingRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Set by a metasrv leader that has stepped down. The member starts an election if it is still in
 	// this term.
-	CampaignTerm  uint64 `protobuf:"varint,1,opt,name=campaign_term,json=campaignTerm,proto3" json:"campaign_term,omitempty"`
+	CampaignTerm uint64 `protobuf:"varint,1,opt,name=campaign_term,json=campaignTerm,proto3" json:"campaign_term,omitempty"`
+	// Makes the request larger than one packet. Its content means nothing.
+	Padding       []byte `protobuf:"bytes,2,opt,name=padding,proto3" json:"padding,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -751,6 +753,13 @@ func (x *PingRequest) GetCampaignTerm() uint64 {
 		return x.CampaignTerm
 	}
 	return 0
+}
+
+func (x *PingRequest) GetPadding() []byte {
+	if x != nil {
+		return x.Padding
+	}
+	return nil
 }
 
 // PingResponse is the response to PingRequest. It must fit into one small packet.
@@ -3422,9 +3431,10 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\fcertificates\x18\x02 \x03(\fR\fcertificates\"]\n" +
 	"\vTermRequest\x12\x1c\n" +
 	"\treadiness\x18\x01 \x01(\bR\treadiness\x120\n" +
-	"\x04ping\x18\x02 \x01(\v2\x1c.metasrv.peer.v1.PingRequestR\x04ping\"2\n" +
+	"\x04ping\x18\x02 \x01(\v2\x1c.metasrv.peer.v1.PingRequestR\x04ping\"L\n" +
 	"\vPingRequest\x12#\n" +
-	"\rcampaign_term\x18\x01 \x01(\x04R\fcampaignTerm\"w\n" +
+	"\rcampaign_term\x18\x01 \x01(\x04R\fcampaignTerm\x12\x18\n" +
+	"\apadding\x18\x02 \x01(\fR\apadding\"w\n" +
 	"\fPingResponse\x12+\n" +
 	"\x05links\x18\x01 \x03(\v2\x15.metasrv.peer.v1.LinkR\x05links\x12\x1c\n" +
 	"\treceiving\x18\x02 \x01(\bR\treceiving\x12\x1c\n" +
