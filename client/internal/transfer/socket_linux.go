@@ -46,7 +46,7 @@ func readSocket(local, remote *net.TCPAddr) (_ counters, known bool) {
 	if err != nil {
 		return counters{}, false
 	}
-	defer unix.Close(fd)
+	defer func() { _ = unix.Close(fd) }()
 	if _, err := unix.Write(fd, request); err != nil {
 		return counters{}, false
 	}
