@@ -34,7 +34,7 @@ func (s *Session) recordHealth(b nodes.HeartbeatSummary, report *metasrvpb.Healt
 	s.cfg.Tracker.suspects.RecordNode(s.NodeID(), nodehealth.Node{
 		Addr: s.peer.GetAddr(), Incarnation: s.stream.Incarnation, Stopping: b.Stopping, WriteLoad: writeLoad, Report: report, ReportedAt: b.Arrived,
 		DiskFull: diskFull, Drained: s.record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_DRAINED,
-		SharedStore: metasrv.StoreID(s.record.GetInfo().GetSharedStoreId()),
+		SharedStore: metasrv.StoreID(s.record.GetInfo().GetSharedStoreId()), Zone: s.record.GetInfo().GetLabels()["zone"],
 	})
 }
 

@@ -41,7 +41,9 @@ type Reports struct {
 
 // Node is what metasrv knows about a datanode that sends health reports.
 type Node struct {
-	Addr        string
+	Addr string
+	// Zone is the label zone, or "".
+	Zone        string
 	Incarnation metasrv.Incarnation
 	// Stopping is true if the process has announced an orderly stop.
 	Stopping bool
@@ -79,7 +81,10 @@ func (n Node) discount(delay time.Duration) time.Duration {
 // Judge weighs the reports, and returns the verdict that follows the previous one.
 func Judge(previous Verdict, r Reports) Verdict {
 	v := Verdict{symptoms: map[Party]Finding{}, probations: map[Party]probation{}, avoided: map[metasrv.NodeID]bool{}}
-	networkSymptoms, links := r.networkSymptoms()
+	silent := r.silentLinks()
+	v.zones = r.judgeZoneLinks(previous.zones, silent)
+	v.FailedZoneLinks = v.zones.confirmedLinks()
+	networkSymptoms, links := r.networkSymptoms(v.zones.unexplained(r, silent))
 	v.flapping, v.FlappingLinks = r.judgeFlaps(previous.flapping)
 	for _, f := range slices.Concat(r.storageSymptoms(), r.crashLoops(), networkSymptoms, v.flapping.symptoms()) {
 		if worse, ok := v.symptoms[f.Party]; ok && worse.Cause <= f.Cause {

@@ -75,8 +75,8 @@ func (r Reports) hasFailed(l Link) bool {
 
 // networkSymptoms blames each failed link on the end with more silent links. It returns the nodes
 // that are blamed for links with several parties, and the other failed links between datanodes.
-func (r Reports) networkSymptoms() (found []Finding, unexplained []Link) {
-	links, degree := r.silentLinks(), map[Caller]int{}
+func (r Reports) networkSymptoms(links []Link) (found []Finding, unexplained []Link) {
+	degree := map[Caller]int{}
 	for _, l := range links {
 		degree[l.From]++
 		degree[Caller{Node: l.To}]++

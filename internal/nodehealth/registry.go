@@ -134,7 +134,7 @@ func (g *Registry) Update(now time.Time, paused bool) Verdict {
 	g.mu.Unlock()
 
 	v := Judge(g.Verdict(), r)
-	ring := slices.DeleteFunc(slices.Sorted(maps.Keys(r.Nodes)), func(id metasrv.NodeID) bool { return !r.isPinged(r.Nodes[id]) })
+	ring := r.ring()
 	nodes := v.flapping.excludedNodes()
 	var replicas []uint64
 	for _, f := range v.Findings {

@@ -85,6 +85,8 @@ type Verdict struct {
 	Findings []Finding
 	// FailedLinks has the failed links between datanodes that no finding explains.
 	FailedLinks []Link
+	// FailedZoneLinks has the confirmed failures between whole zones. No node is blamed for them.
+	FailedZoneLinks []ZoneLink
 	// FlappingLinks has the flapping links between datanodes that no finding explains.
 	FlappingLinks []Link
 
@@ -93,6 +95,7 @@ type Verdict struct {
 	probations map[Party]probation
 	avoided    map[metasrv.NodeID]bool
 	flapping   flapping
+	zones      zoneVerdict
 }
 
 // probation is the time after a suspicion in which other parties are preferred.
