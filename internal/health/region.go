@@ -175,6 +175,8 @@ func (p Problem) withRemedySteps(r *metasrvpb.RegionRemedy, nodeDataNeeded bool)
 		return p.drain("Look at the log of node "+node+", and free or replace its disk. To move its replicas away", metasrv.NodeID(r.GetNodeId()))
 	case metasrvpb.RegionStep_REGION_STEP_FIX_NODE:
 		return p.advise("Fix the fault of node " + node).awaitRegions()
+	case metasrvpb.RegionStep_REGION_STEP_REPAIR_ZONE_LINK:
+		return p.advise("Repair the network between the zones of their replicas").awaitRegions()
 	case metasrvpb.RegionStep_REGION_STEP_START_STORE_NODE:
 		return p.inspect("Their rows are in a shared store. Start any datanode that reaches it, and is not drained. Which store", "metactl region get "+region).
 			awaitRegions()

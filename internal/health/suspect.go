@@ -80,6 +80,29 @@ func LinksFail(links []nodehealth.Link) Problem {
 		run("Look at the network between them, then wait", cmdAwaitElection)
 }
 
+// ZoneLinkFails describes two zones that can't reach each other, while a third zone reaches both.
+// failing is the number of regions in these zones whose requests have long failed.
+func ZoneLinkFails(l nodehealth.ZoneLink, failing uint64, isPaused bool) Problem {
+	text := fmt.Sprintf("the zones %q and %q can't reach each other, although their datanodes run. ", l.Zones[0], l.Zones[1])
+	if isPaused {
+		text += "No region leader moves to another zone while failover is paused"
+	} else {
+		text += "Regions with an in-sync replica in another zone are led from there"
+	}
+	if failing > 0 {
+		text += ". Requests to " + plural.Count(failing, "region") + " keep failing"
+	}
+	p := rowOf("failed_zone_link").problem("%s", text).
+		Since(l.Since).
+		about(subjects(subjectZone, l.Zones[:])...).
+		severityIf(failing > 0, severityDegraded).
+		run("Check the routes and the firewalls between the two zones. After the repair, wait", cmdAwaitCatchUp)
+	if isPaused {
+		return p.inspect("What pauses failover", "metactl maintenance status")
+	}
+	return p
+}
+
 // RequestsFail describes n regions in which the requests of a frontend have long failed. r is one
 // of them.
 func RequestsFail(n uint64, r nodehealth.FailingRegion) Problem {

@@ -28,6 +28,7 @@ var remedyKindsByEffort = []metasrvpb.RegionStep{
 	metasrvpb.RegionStep_REGION_STEP_START_NODE,
 	metasrvpb.RegionStep_REGION_STEP_START_STORE_NODE,
 	metasrvpb.RegionStep_REGION_STEP_FIX_STORE,
+	metasrvpb.RegionStep_REGION_STEP_REPAIR_ZONE_LINK,
 	metasrvpb.RegionStep_REGION_STEP_FIX_NODE,
 	metasrvpb.RegionStep_REGION_STEP_RETURN_STORAGE,
 	metasrvpb.RegionStep_REGION_STEP_MEND_DISK,
@@ -143,6 +144,9 @@ func (u *RegionHealthCounter) remedyFor(region *storagepb.RegionRecord, r *stora
 	// A follower can't catch up with a faulty leader.
 	if f := cmp.Or(u.cluster.Fault(region, r), u.cluster.LeaderFault(region)); f.Cause != 0 && u.condition(r) == router.Reachable {
 		return remedyStep{kind: metasrvpb.RegionStep_REGION_STEP_FIX_NODE, node: uint64(f.Node)}
+	}
+	if u.cluster.IsSeparated(region, r) && u.condition(r) == router.Reachable {
+		return remedyStep{kind: metasrvpb.RegionStep_REGION_STEP_REPAIR_ZONE_LINK}
 	}
 	switch u.condition(r) {
 	case router.Silent, router.Failed, router.Down, router.UnleasedSilent, router.GroupSilent:

@@ -45,6 +45,16 @@ func (c *Cluster) IsHeldBack(region *storagepb.RegionRecord, r *storagepb.Replic
 	return c.verdict.HoldsBack(LeaderNode(region), metasrv.NodeID(r.GetNodeId()))
 }
 
+// IsAtFailedZoneLink reports whether the zone of a node can't reach another zone.
+func (c *Cluster) IsAtFailedZoneLink(node metasrv.NodeID) bool {
+	return c.verdict.IsAtFailedZoneLink(node)
+}
+
+// IsSeparated reports whether a failed link between zones lies between r and the region leader.
+func (c *Cluster) IsSeparated(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) bool {
+	return c.verdict.Separates(LeaderNode(region), metasrv.NodeID(r.GetNodeId()))
+}
+
 // FailingRegions returns the regions in which the requests of frontends have long failed, although
 // the leader's node sends heartbeats. It omits blocked regions. Tracker must be set.
 func (c *Cluster) FailingRegions() map[metasrv.RegionID]nodehealth.FailingRegion {

@@ -221,6 +221,8 @@ const (
 	RegionStep_REGION_STEP_START_STORE_NODE RegionStep = 11
 	// Make the shared store reachable, or fix the error with which the region fails to open.
 	RegionStep_REGION_STEP_FIX_STORE RegionStep = 12
+	// Repair the network between two zones, which separates the region leader from a follower.
+	RegionStep_REGION_STEP_REPAIR_ZONE_LINK RegionStep = 13
 )
 
 // Enum value maps for RegionStep.
@@ -239,6 +241,7 @@ var (
 		10: "REGION_STEP_FIX_NODE",
 		11: "REGION_STEP_START_STORE_NODE",
 		12: "REGION_STEP_FIX_STORE",
+		13: "REGION_STEP_REPAIR_ZONE_LINK",
 	}
 	RegionStep_value = map[string]int32{
 		"REGION_STEP_UNSPECIFIED":      0,
@@ -254,6 +257,7 @@ var (
 		"REGION_STEP_FIX_NODE":         10,
 		"REGION_STEP_START_STORE_NODE": 11,
 		"REGION_STEP_FIX_STORE":        12,
+		"REGION_STEP_REPAIR_ZONE_LINK": 13,
 	}
 )
 
@@ -5559,7 +5563,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\tNodeDrain\x12\x1a\n" +
 	"\x16NODE_DRAIN_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13NODE_DRAIN_DRAINING\x10\x01\x12\x16\n" +
-	"\x12NODE_DRAIN_DRAINED\x10\x02*\x90\x03\n" +
+	"\x12NODE_DRAIN_DRAINED\x10\x02*\xb2\x03\n" +
 	"\n" +
 	"RegionStep\x12\x1b\n" +
 	"\x17REGION_STEP_UNSPECIFIED\x10\x00\x12\x1a\n" +
@@ -5575,7 +5579,8 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x14REGION_STEP_FIX_NODE\x10\n" +
 	"\x12 \n" +
 	"\x1cREGION_STEP_START_STORE_NODE\x10\v\x12\x19\n" +
-	"\x15REGION_STEP_FIX_STORE\x10\f2\x86)\n" +
+	"\x15REGION_STEP_FIX_STORE\x10\f\x12 \n" +
+	"\x1cREGION_STEP_REPAIR_ZONE_LINK\x10\r2\x86)\n" +
 	"\aCluster\x12_\n" +
 	"\x06Status\x12\x19.metasrv.v1.StatusRequest\x1a\x1a.metasrv.v1.StatusResponse\"\x1e\x92\x87$\x1a\b\x04\x10\x05\x18\x01 \x01(\x02J\x0eGET /v1/status\x12o\n" +
 	"\vListMembers\x12\x1e.metasrv.v1.ListMembersRequest\x1a\x1f.metasrv.v1.ListMembersResponse\"\x1f\x92\x87$\x1b\b\x03\x10\x05\x18\x01 \x01(\x02J\x0fGET /v1/members\x12e\n" +

@@ -120,6 +120,7 @@ var clusterFaults = []fault{
 	{"rollback_folders", func(s *snapshot) { s.nodes[1].Stat = &metasrvpb.NodeStat{Rollbacks: 1} }},
 	{"crashing_request", func(s *snapshot) { s.crashingRequests = []nodehealth.CrashingRequest{{Region: someRegion}} }},
 	{"failed_node_link", func(s *snapshot) { s.verdict.FailedLinks = []nodehealth.Link{{To: 2}} }},
+	{"failed_zone_link", func(s *snapshot) { s.verdict.FailedZoneLinks = []nodehealth.ZoneLink{{Zones: [2]string{"a", "b"}}} }},
 	{"blocked_replicas", func(s *snapshot) { s.blockedReplicas = []nodehealth.Blocked{{NeededBuild: "v1"}} }},
 	{"failed_copies", func(s *snapshot) { s.failedCopies = []nodehealth.FailedCopy{{Error: "no space"}} }},
 	{"full_log replaced_engine", func(s *snapshot) {

@@ -28,11 +28,29 @@ func servingProblems(s *snapshot) (problems []health.Problem) {
 		first := byCause[cause][0]
 		problems = append(problems, health.CannotServe(first, byCause[cause][1:], isLastCopy(s, first.Party)))
 	}
-	if failing := s.failingRegions; len(failing) > 0 {
+	zoneProblems, _ := health.SplitNotices(zoneLinkFindings(s))
+	problems = append(problems, zoneProblems...)
+	failing := maps.Clone(s.failingRegions)
+	maps.DeleteFunc(failing, func(_ metasrv.RegionID, r nodehealth.FailingRegion) bool { return s.verdict.IsAtFailedZoneLink(r.Node) })
+	if len(failing) > 0 {
 		first := slices.Min(slices.Collect(maps.Keys(failing)))
 		problems = append(problems, health.RequestsFail(uint64(len(failing)), failing[first]))
 	}
 	return problems
+}
+
+// zoneLinkFindings returns a notice or a problem for each failed link between two zones.
+func zoneLinkFindings(s *snapshot) (findings []health.Problem) {
+	for _, l := range s.verdict.FailedZoneLinks {
+		var failing uint64
+		for _, r := range s.failingRegions {
+			if s.verdict.IsAtEndOf(l, r.Node) {
+				failing++
+			}
+		}
+		findings = append(findings, health.ZoneLinkFails(l, failing, s.halt.Kind != ""))
+	}
+	return findings
 }
 
 // isLastCopy reports whether p is a replica without an in-sync peer.
@@ -50,7 +68,8 @@ func servingNotices(s *snapshot) (notices []health.Problem) {
 	if links := s.verdict.FailedLinks; len(links) > 0 {
 		notices = append(notices, health.LinksFail(links))
 	}
-	return notices
+	_, zoneLinkNotices := health.SplitNotices(zoneLinkFindings(s))
+	return append(notices, zoneLinkNotices...)
 }
 
 // flapNotices returns one notice for the flapping datanodes, and one for the other flapping links.
