@@ -64,6 +64,9 @@ type NodeStatus struct {
 	Fault nodehealth.Finding
 	// Unsteady is true if the heartbeats of the running process have recently stopped for a time.
 	Unsteady bool
+	// InAvoidedZone is true if the node's zone can't reach another zone, or couldn't a short time
+	// ago. The node should get no region leaders.
+	InAvoidedZone bool
 	// Implausible describes the last discarded stat if the node persistently reports implausible
 	// values. Otherwise it is "".
 	Implausible string
@@ -157,6 +160,7 @@ func (t *Tracker) fillStatus(s *NodeStatus, record *storagepb.NodeRecord, now ti
 // addVerdict makes the scheduler avoid a suspect, and prefer other nodes during its probation.
 func (s *NodeStatus) addVerdict(v nodehealth.Verdict) {
 	s.Unsteady = v.IsUnsteady(s.ID)
+	s.InAvoidedZone = v.AvoidsZoneOf(s.ID)
 	switch s.Fault = v.Of(nodehealth.Party{Node: s.ID}); {
 	case s.Fault.Suspect, s.Fault.BlocksRequests():
 		s.Unable, s.Retry = s.Fault.String(), false

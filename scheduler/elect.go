@@ -49,7 +49,8 @@ func (e *Elector) Choose(previousLeader metasrv.NodeID, candidates []metasrv.Nod
 // can. The placement rules are only preferences, so that they never leave the region without a
 // leader. Candidates are compared by these criteria, in order:
 //
-//   - fitness: a node should be live, able to execute instructions, and not draining
+//   - fitness: a node should be live, able to execute instructions, not draining, and not in an
+//     avoided zone
 //   - rules: the placement rules should allow a leader on the node
 //   - failure domain: the node should share neither host, rack nor zone with previousLeader
 //   - cost: the node should lead few regions for its capacity, and have a low load
@@ -123,10 +124,12 @@ func (e *Elector) rank(n, from *node, rules []placement.Rule) leaderRank {
 func healthPenalty(n *NodeLoad) int {
 	switch {
 	case n.Unable:
-		return 3
+		return 4
 	case n.State != metasrvpb.NodeState_NODE_STATE_LIVE:
-		return 2
+		return 3
 	case n.Draining:
+		return 2
+	case n.InAvoidedZone:
 		return 1
 	}
 	return 0

@@ -28,6 +28,9 @@ type NodeLoad struct {
 	Unable bool
 	// Retry lets Add choose the node as a last resort even though Unable is set.
 	Retry bool
+	// InAvoidedZone is true if the node's zone can't reach another zone. Other nodes are preferred
+	// as region leaders, but not as followers.
+	InAvoidedZone bool
 	// Zone is the failure domain of the node. All nodes without a zone count as one zone.
 	Zone string
 	// Rack and Host are failure domains within the zone, or "" if they are unknown.

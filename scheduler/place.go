@@ -180,8 +180,8 @@ type node struct {
 	replicas    int // replicas of this table
 	freeSlots   int // how many more replicas of this table fit into the capacity
 	leaders     int // leaders of this table
-	// leaderPenalty is 2 if the node has recently failed, 1 if a placement rule forbids leaders on
-	// it, and otherwise 0.
+	// leaderPenalty is 3 if the node has recently failed, 2 if its zone is avoided, 1 if a
+	// placement rule forbids leaders on it, and otherwise 0.
 	leaderPenalty int
 	score         int64 // the policy's score for one more replica; the lowest is the best
 	jitter        int64 // the random part of score
@@ -203,9 +203,12 @@ func newTablePlacement(p Policy, d domainIndex, chosen []candidate, req Request,
 		candidates[i] = node{
 			load: o.NodeLoad, index: i, rank: (i - first + len(chosen)) % len(chosen), location: location{domains: in, zone: zone}, freeSlots: req.freeReplicaSlots(o.NodeLoad),
 		}
-		if o.Unable {
+		switch {
+		case o.Unable:
+			candidates[i].leaderPenalty = 3
+		case o.InAvoidedZone:
 			candidates[i].leaderPenalty = 2
-		} else if o.violates.HasAny(placement.LeaderRules) {
+		case o.violates.HasAny(placement.LeaderRules):
 			candidates[i].leaderPenalty = 1
 		}
 		t.nodes[i] = &candidates[i]

@@ -153,6 +153,9 @@ func (b *balancer) updateAvailability(m *roundState, s heartbeat.NodeStatus) str
 	if why == "" && s.Unsteady {
 		return reasonUnsteady
 	}
+	if why == "" && s.InAvoidedZone {
+		return reasonZoneLink
+	}
 	return why
 }
 

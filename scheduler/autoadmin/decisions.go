@@ -46,6 +46,7 @@ const (
 	reasonFailing  = "lately could not do what it was told"
 	reasonFlapping = "has come back several times lately"
 	reasonUnsteady = "has just come back from an outage"
+	reasonZoneLink = "is in a zone that has lately lost its link to another zone"
 )
 
 // advanceDecisions starts approved decisions and expires old ones. It reports whether any decision
@@ -144,7 +145,7 @@ func (l *Loop) recordWaitReason(ctx context.Context, d *metasrvpb.Decision, why 
 func (m *roundState) unavailableReason(d *metasrvpb.Decision) string {
 	for _, node := range []uint64{d.FromNodeId, d.ToNodeId} {
 		switch why := m.exclusionReasons[metasrv.NodeID(node)]; why {
-		case reasonNotLive, reasonFailing, reasonFlapping, reasonUnsteady:
+		case reasonNotLive, reasonFailing, reasonFlapping, reasonUnsteady, reasonZoneLink:
 			return fmt.Sprintf("node %d %s", node, why)
 		}
 	}

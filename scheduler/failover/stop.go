@@ -104,7 +104,7 @@ func (f *Loop) planStop(s *stopPlan, node metasrv.NodeID) (waits bool, err error
 		switch own := observed.Replica(region, uint64(report.Replica)); {
 		case own == nil:
 		case own.GetReplicaId() == region.GetLeaderReplicaId():
-			waits = f.planHandover(s, region, maxHandovers) || waits
+			waits = f.planHandover(s, region, region.GetReplicas(), maxHandovers) || waits
 		default:
 			waits = s.planDeparture(region, own) || waits
 		}
@@ -124,11 +124,12 @@ func (s *stopPlan) stays(region *storagepb.RegionRecord, r *storagepb.ReplicaRec
 }
 
 // planHandover withholds the lease of region, and plans an election once the leader has given the
-// lease up. It returns false if no other replica can lead soon. It waits while limit handovers run.
-func (f *Loop) planHandover(s *stopPlan, region *storagepb.RegionRecord, limit int) (waits bool) {
+// lease up. It returns false if no other replica in among can lead soon. It waits while limit
+// handovers run.
+func (f *Loop) planHandover(s *stopPlan, region *storagepb.RegionRecord, among []*storagepb.ReplicaRecord, limit int) (waits bool) {
 	id, node := metasrv.RegionID(region.GetRegionId()), observed.LeaderNode(region)
 	var successors router.Succession
-	for _, r := range region.GetReplicas() {
+	for _, r := range among {
 		if s.stays(region, r) && !r.GetLearner() && !s.HasFullDisk(r.GetNodeId()) && s.MaySucceed(region, r) {
 			// A restarted follower is about to be in sync, unless its leader is blocked.
 			waits = waits || r.GetInSync() || !s.HasBlockedLeader(region)

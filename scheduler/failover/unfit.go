@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/nodehealth"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
@@ -34,11 +36,26 @@ func (f *Loop) judge(now time.Time) {
 			f.Log.Info("a suspicion has ended", "node_id", uint64(found.Node), "was", found.String())
 		}
 	}
+	for _, l := range after.FailedZoneLinks {
+		if !hasZones(before.FailedZoneLinks, l.Zones) {
+			f.nextUnfitScan = now
+			f.Log.Warn("two zones can't reach each other, and replicas in other zones take over", "zones", l.Zones)
+		}
+	}
+	for _, l := range before.FailedZoneLinks {
+		if !hasZones(after.FailedZoneLinks, l.Zones) {
+			f.Log.Info("the failure of a link between zones has ended", "zones", l.Zones)
+		}
+	}
 }
 
-// planUnfitLeaders adds handovers for the region leaders that are suspects, are blocked or have
-// full disks. A region without a healthy in-sync follower keeps its leader, which may still serve
-// some requests.
+func hasZones(links []nodehealth.ZoneLink, zones [2]string) bool {
+	return slices.ContainsFunc(links, func(l nodehealth.ZoneLink) bool { return l.Zones == zones })
+}
+
+// planUnfitLeaders adds handovers for the region leaders that are suspects, are blocked, have
+// full disks, or can't reach another zone. A region without a healthy in-sync follower keeps its
+// leader, which may still serve some requests.
 func (f *Loop) planUnfitLeaders(ctx context.Context, s *stopPlan, now time.Time) error {
 	if now.Before(f.nextUnfitScan) && len(f.handovers) == 0 || f.halt.Kind != "" {
 		return nil
@@ -60,16 +77,28 @@ func (f *Loop) planUnfitLeaders(ctx context.Context, s *stopPlan, now time.Time)
 		_, stopping := s.stopping[node]
 		isBlocked := s.HasBlockedLeader(region) && s.SharedStore(region) == 0 // repair handles failed openings
 		isUnfit := isBlocked || s.HasFullDisk(uint64(node)) || s.LeaderFault(region).Suspect
-		if isUnfit && !stopping && !f.Tracker.HasFailed(node, now) {
-			f.planHandover(s, region, math.MaxInt) // its writes fail anyway
+		switch {
+		case stopping || f.Tracker.HasFailed(node, now):
+		case isUnfit:
+			f.planHandover(s, region, region.GetReplicas(), math.MaxInt) // its writes fail anyway
+		case s.IsAtFailedZoneLink(node) && s.SharedStore(region) == 0:
+			f.planHandover(s, region, s.replicasThatAllZonesReach(region), math.MaxInt)
 		}
 	}
 	return nil
 }
 
-// regionsOfUnfitParties returns the regions that a suspect, a blocked replica or a full disk may
-// lead, sorted. It includes the running handovers, because a node in a crash loop is often without
-// a report.
+// replicasThatAllZonesReach returns the replicas outside the zones with a failed link. It omits the
+// replicas that would have to pass the leadership back.
+func (s *stopPlan) replicasThatAllZonesReach(region *storagepb.RegionRecord) []*storagepb.ReplicaRecord {
+	return slices.DeleteFunc(slices.Clone(region.GetReplicas()), func(r *storagepb.ReplicaRecord) bool {
+		node := metasrv.NodeID(r.GetNodeId())
+		return s.IsAtFailedZoneLink(node) || s.Symptom(region, r).Cause != 0 || s.Node(node).Draining
+	})
+}
+
+// regionsOfUnfitParties returns the regions that may have a leader for planUnfitLeaders, sorted. It
+// includes the running handovers, because a node in a crash loop is often without a report.
 func (f *Loop) regionsOfUnfitParties(ctx context.Context, now time.Time) ([]metasrv.RegionID, error) {
 	regions, nodes := slices.Collect(maps.Keys(f.handovers)), f.Tracker.FullNodes()
 	for _, found := range f.Tracker.Suspects().Verdict().Findings {
@@ -79,6 +108,7 @@ func (f *Loop) regionsOfUnfitParties(ctx context.Context, now time.Time) ([]meta
 			nodes = append(nodes, found.Node)
 		}
 	}
+	nodes = append(nodes, f.Tracker.Suspects().Verdict().NodesAtFailedZoneLinks()...)
 	for _, blocked := range f.Tracker.BlockedReplicas(now) {
 		for _, b := range blocked {
 			regions = append(regions, b.Region)

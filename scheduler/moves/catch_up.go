@@ -76,7 +76,8 @@ func (d *Loop) stuckReason(obs *clusterSnapshot, region *storagepb.RegionRecord,
 	leader := observed.Replica(region, region.LeaderReplicaId)
 	queued := obs.CopiesTo(node).IsQueued(id)
 	heldBack := !isNew && obs.IsHeldBack(region, r)
-	mayWait := queued || heldBack && obs.countCopies(region) > 1
+	separated := !isNew && obs.IsSeparated(region, r)
+	mayWait := queued || separated || heldBack && obs.countCopies(region) > 1
 	if r.InSync || mayWait || !obs.Node(node).Live || leader == nil || obs.IsBlocked(r) || !obs.canCopyFrom(region, leader) {
 		delete(d.catchUps, id) // the replica is in sync, is on probation, or can't copy rows now
 		return ""

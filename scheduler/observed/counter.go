@@ -263,6 +263,7 @@ func (p Counts) Load(status heartbeat.NodeStatus) scheduler.NodeLoad {
 		Grouped:       info.GetGroup() != "",
 		Unable:        status.Unable != "" || !status.StoppingSince.IsZero() || status.Stat.GetDiskFull() || stat.GetUnlistedReplicas() > 0,
 		Retry:         status.Retry,
+		InAvoidedZone: status.InAvoidedZone,
 		Draining:      status.Record.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED,
 		Zone:          info.GetLabels()["zone"],
 		Rack:          info.GetLabels()["rack"],
