@@ -18,6 +18,9 @@ const (
 	// brokenLinkBound is the time in which the member that all zones reach becomes the metasrv
 	// leader.
 	brokenLinkBound = 15 * time.Second
+	// brokenLinkRowsBound is the time in which that member then moves the region leaders to its
+	// zone, counted from the fault.
+	brokenLinkRowsBound = brokenLinkBound + 10*time.Second
 	// staysFor is how long a new metasrv leader is watched.
 	staysFor = 15 * time.Second
 )
@@ -133,15 +136,30 @@ func TestLargePutsKeepTheLeader(t *testing.T) {
 
 // The metasrv leader is in zone a. Zone c reaches both other zones.
 func TestOneBrokenLinkCostsNoZone(t *testing.T) {
-	c := start(t, layout{regions: 3})
+	c := start(t, layout{regions: 8, datanodes: 6})
 	puts := c.writeMetadata("a", "b")
+	rows := c.writeRows("a", "b")
 	c.logf("the link between the zones a and b fails")
 	began := time.Now()
 	c.net.Cut(c.net.Zones("a"), c.net.Zones("b"))
 	c.awaitSuccessor(began, brokenLinkBound, c.members[2])
 	c.checkBound("the longest stall of puts", puts.stallsSince(began, "a", "b").longest(), brokenLinkBound)
 	c.await("all datanodes are live", callTimeout, c.checkNodesLive)
+	rows.awaitFlowing("a", "b")
+	c.checkBound("the longest stall of rows", rows.stallsSince(began, "a", "b").longest(), brokenLinkRowsBound)
+	c.awaitInSync()
+	for _, region := range c.listRegions() {
+		if zone := c.nodes[leaderOf(region)-1].Zone; zone != "c" {
+			t.Errorf("region %d is led from zone %s", region.GetRegionId(), zone)
+		}
+	}
+	v, err := c.status()
+	c.must(err)
+	if !v.has("failed_zone_link", subject{"zone", "a"}) {
+		t.Errorf("the status doesn't name the link: %+v", v)
+	}
 	puts.checkHistory()
+	rows.checkHistory()
 }
 
 // Zone c is far from the others, which have two members each.
