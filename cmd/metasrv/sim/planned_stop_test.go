@@ -76,3 +76,30 @@ func TestZonesOfMembersAreKnownWhileTheyAreSilent(t *testing.T) {
 		}
 	})
 }
+
+// wantStopVerdict checks the verdict on the stop of one member. An empty reason stands for a yes.
+func wantStopVerdict(t *testing.T, leader, stopping *member, reason string) {
+	t.Helper()
+	resp, err := metasrvpb.NewClusterClient(leader.conn).CheckStop(t.Context(), &metasrvpb.CheckStopRequest{MemberIds: []string{stopping.id}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if v := resp.GetVerdict(); v.Ok != (reason == "") || !strings.Contains(fmt.Sprint(v.Reasons), reason) {
+		t.Errorf("stop of %s: got %v, want the reason %q", stopping.id, v, reason)
+	}
+}
+
+func TestMemberBehindStalledLinkDoesNotCount(t *testing.T) {
+	inCluster(t, withoutFaults(3, 3), func(t *testing.T, c *cluster) {
+		leader, followers := rolesOf(t, c)
+		c.net.DropLarge(leader.ip, followers[0].ip, 1400)
+		defer c.net.DropLarge(leader.ip, followers[0].ip, 0)
+		put := &metasrvpb.PutRequest{Key: []byte("large"), Value: make([]byte, 4000)}
+		if _, err := metasrvpb.NewStoreClient(leader.conn).Put(t.Context(), put); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(4 * time.Second)
+		wantStopVerdict(t, leader, followers[1], "stalled")
+		wantStopVerdict(t, leader, followers[0], "")
+	})
+}

@@ -77,3 +77,13 @@ func linkState(from, to raftfsm.Member) peerpb.LinkState {
 	}
 	return peerpb.LinkState_LINK_STATE_UNSPECIFIED
 }
+
+// brokenLinks returns the ids of the members behind the links that are down or stalled.
+func brokenLinks(links []*peerpb.Link) (ids []string) {
+	for _, l := range links {
+		if l.GetState() == peerpb.LinkState_LINK_STATE_DOWN || l.GetState() == peerpb.LinkState_LINK_STATE_STALLED {
+			ids = append(ids, l.GetMemberId())
+		}
+	}
+	return ids
+}

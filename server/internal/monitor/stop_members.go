@@ -38,7 +38,7 @@ func (m *Monitor) memberStates() map[string]memberState {
 		states[other.Record.GetId()] = m.stateOf(other)
 	}
 	status := m.member.Status()
-	own := memberState{voter: true, isFresh: true, processID: status.Process}
+	own := memberState{voter: true, isFresh: true, processID: status.Process, links: states[m.member.ID()].links}
 	if status.DiskFull != nil {
 		own.fault = faultNotReady
 	}
@@ -106,7 +106,7 @@ func (p *StopPlan) addMembers(members map[string]memberState, ids []string) erro
 		reason := fmt.Sprintf("%d of %d voters would be left, but the majority is %d%s", len(left), voters, majority, absent)
 		p.Verdict.Reasons = append(p.Verdict.Reasons, reason)
 	case largestReach(members, left) < majority:
-		p.Verdict.Reasons = append(p.Verdict.Reasons, fmt.Sprintf("the voters %s would be left, but links between them are down", strings.Join(left, ", ")))
+		p.Verdict.Reasons = append(p.Verdict.Reasons, fmt.Sprintf("the voters %s would be left, but links between them are down or stalled", strings.Join(left, ", ")))
 	}
 	p.assumedMembers = slices.DeleteFunc(left, func(id string) bool { return members[id].isFresh })
 	return nil
@@ -114,13 +114,9 @@ func (p *StopPlan) addMembers(members map[string]memberState, ids []string) erro
 
 // largestReach returns how many of the members ids one of them reaches at most, itself included.
 func largestReach(members map[string]memberState, ids []string) (largest int) {
-	isDown := func(from, to string) bool {
-		return slices.ContainsFunc(members[from].links, func(l *peerpb.Link) bool {
-			return l.GetMemberId() == to && l.GetState() == peerpb.LinkState_LINK_STATE_DOWN
-		})
-	}
+	isBroken := func(from, to string) bool { return slices.Contains(brokenLinks(members[from].links), to) }
 	for _, from := range ids {
-		reached := slices.DeleteFunc(slices.Clone(ids), func(to string) bool { return isDown(from, to) || isDown(to, from) })
+		reached := slices.DeleteFunc(slices.Clone(ids), func(to string) bool { return isBroken(from, to) || isBroken(to, from) })
 		largest = max(largest, len(reached))
 	}
 	return largest

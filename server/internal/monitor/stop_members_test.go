@@ -15,7 +15,24 @@ func TestOnlyLinkBetweenTwoVotersMayNotStop(t *testing.T) {
 		"m2": {voter: true, links: []*peerpb.Link{{MemberId: "m3", State: peerpb.LinkState_LINK_STATE_DOWN}}},
 		"m3": {voter: true},
 	}
-	for id, want := range map[string]string{"m1": "[the voters m2, m3 would be left, but links between them are down]", "m2": "[]", "m3": "[]"} {
+	for id, want := range map[string]string{"m1": "[the voters m2, m3 would be left, but links between them are down or stalled]", "m2": "[]", "m3": "[]"} {
+		plan := StopPlan{Verdict: &metasrvpb.StopVerdict{}, Current: &storagepb.StopReservations{}}
+		if err := plan.addMembers(members, []string{id}); err != nil {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprint(plan.Verdict.Reasons); got != want {
+			t.Errorf("stop of %s: got %s, want %s", id, got, want)
+		}
+	}
+}
+
+func TestStalledLinkGivesNoMajority(t *testing.T) {
+	members := map[string]memberState{
+		"m1": {voter: true},
+		"m2": {voter: true},
+		"m3": {voter: true, links: []*peerpb.Link{{MemberId: "m1", State: peerpb.LinkState_LINK_STATE_STALLED}}},
+	}
+	for id, want := range map[string]string{"m1": "[]", "m2": "[the voters m1, m3 would be left, but links between them are down or stalled]", "m3": "[]"} {
 		plan := StopPlan{Verdict: &metasrvpb.StopVerdict{}, Current: &storagepb.StopReservations{}}
 		if err := plan.addMembers(members, []string{id}); err != nil {
 			t.Fatal(err)
