@@ -65,6 +65,11 @@ func (pc *peerClient) fetchClusterInfo(ctx context.Context, addr string) *peerpb
 // If readiness is set, it also fetches their readiness, notices and reports. Unresponsive members
 // are omitted.
 func (pc *peerClient) fetchStatuses(ctx context.Context, members []raft.Server, readiness bool) map[raft.ServerID]*peerpb.TermResponse {
+	return pc.sendTermRequests(ctx, members, func(r *peerpb.TermRequest) { r.Readiness = readiness })
+}
+
+// sendTermRequests is like fetchStatuses, but lets fill set the fields of each request.
+func (pc *peerClient) sendTermRequests(ctx context.Context, members []raft.Server, fill func(*peerpb.TermRequest)) map[raft.ServerID]*peerpb.TermResponse {
 	others, _ := otherVotersForQuorum(members, pc.id)
 	type result struct {
 		id   raft.ServerID
@@ -74,7 +79,7 @@ func (pc *peerClient) fetchStatuses(ctx context.Context, members []raft.Server, 
 	for _, s := range others {
 		pc.life.wg.Go(func() {
 			request := pc.termRequest(string(s.ID))
-			request.GetTerm().Readiness = readiness
+			fill(request.GetTerm())
 			response, err := pc.client.Call(ctx, string(s.Address), request)
 			if err != nil {
 				responses <- result{id: s.ID}

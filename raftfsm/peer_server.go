@@ -50,6 +50,9 @@ func (n *Node) handlePeerRequest(ctx context.Context, request *peerpb.Request) *
 			resp.Ping = n.links.pingResponse()
 			n.elections.campaignInTerm(ping.GetCampaignTerm())
 		}
+		if isLinkProbe(r.Term) {
+			resp.Ping.Links = n.probeOwnLinks(ctx)
+		}
 		return &peerpb.Response{Term: resp}
 	case *peerpb.Request_Transfer:
 		return &peerpb.Response{Transfer: n.handleTransfer(ctx, r.Transfer)}

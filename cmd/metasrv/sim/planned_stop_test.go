@@ -103,3 +103,19 @@ func TestMemberBehindStalledLinkDoesNotCount(t *testing.T) {
 		wantStopVerdict(t, leader, followers[0], "")
 	})
 }
+
+func TestLinkThatWasJustCutDoesNotCount(t *testing.T) {
+	inCluster(t, withoutFaults(3, 3), func(t *testing.T, c *cluster) {
+		leader, followers := rolesOf(t, c)
+		began := time.Now()
+		wantStopVerdict(t, leader, leader, "")
+		if took := time.Since(began); took > 500*time.Millisecond {
+			t.Errorf("the yes took %s", took)
+		}
+
+		c.net.Hold(followers[0].ip, followers[1].ip)
+		defer c.net.Release(followers[0].ip, followers[1].ip)
+		wantStopVerdict(t, leader, leader, "links between them are down")
+		wantStopVerdict(t, leader, followers[0], "")
+	})
+}

@@ -114,6 +114,7 @@ func ValidateID(id string) error {
 // memberProber is the part of raftfsm.Node that simulated nodes lack.
 type memberProber interface {
 	ProbeMembers(ctx context.Context, ids []string) []raftfsm.Member
+	ProbeMemberLinks(ctx context.Context, ids []string) []raftfsm.Member
 	UnansweredFor(id string) time.Duration
 }
 
@@ -128,13 +129,22 @@ func (m *Member) UnansweredFor(id string) time.Duration {
 // ProbeMembers asks the other members ids for their status, and returns those that respond. A
 // simulated node returns the last known status.
 func (m *Member) ProbeMembers(ctx context.Context, ids []string) []raftfsm.Member {
+	return m.probe(ctx, ids, memberProber.ProbeMembers)
+}
+
+// ProbeMemberLinks is like ProbeMembers, but each member first tests its links to the other voters.
+func (m *Member) ProbeMemberLinks(ctx context.Context, ids []string) []raftfsm.Member {
+	return m.probe(ctx, ids, memberProber.ProbeMemberLinks)
+}
+
+func (m *Member) probe(ctx context.Context, ids []string, send func(memberProber, context.Context, []string) []raftfsm.Member) []raftfsm.Member {
 	if node, ok := m.Node.(memberProber); ok {
 		if deadline, ok := ctx.Deadline(); ok { // leave time to respond before the caller's deadline
 			var cancel context.CancelFunc
 			ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)*3/4)
 			defer cancel()
 		}
-		return node.ProbeMembers(ctx, ids)
+		return send(node, ctx, ids)
 	}
 	return slices.DeleteFunc(m.Members(), func(other raftfsm.Member) bool { return !slices.Contains(ids, other.Record.GetId()) })
 }

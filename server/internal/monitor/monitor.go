@@ -42,6 +42,7 @@ type Member interface {
 	Reachability() *reach.Tracker
 	PeerStatus() raftfsm.PeerStatus
 	ProbeMembers(ctx context.Context, ids []string) []raftfsm.Member
+	ProbeMemberLinks(ctx context.Context, ids []string) []raftfsm.Member
 	ReplicaCounter() *observed.Counter
 	RequireLeader() error
 	BeginLeaderScan(ctx context.Context, h *metasrvpb.RequestHeader) (view member.ReadView, release func(), err error)

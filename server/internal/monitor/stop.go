@@ -34,6 +34,8 @@ type StopPlan struct {
 	// assumedMembers and assumedNodes count as working, but have not been probed yet.
 	assumedMembers []string
 	assumedNodes   []metasrv.NodeID
+	// assumesLinks is true if the majority needs links that have not been probed yet.
+	assumesLinks bool
 }
 
 // stopEvidence has the results of the probes for one request.
@@ -44,7 +46,7 @@ type stopEvidence struct {
 }
 
 // PlanStop finds what the stop of targets would cost, on top of the reserved stops. A yes relies
-// only on members and nodes that have responded to a probe during the call.
+// only on members, links between members, and nodes that have passed a probe during the call.
 func (m *Monitor) PlanStop(ctx context.Context, t *member.Term, targets stops.Targets) (StopPlan, error) {
 	if n := len(targets.GetNodeIds()) + len(targets.GetMemberIds()); n == 0 || n > maxStopTargets {
 		return StopPlan{}, metasrv.InvalidArgument("node_ids", "must name 1 to %d nodes and members together with member_ids, not %d", maxStopTargets, n)
@@ -63,7 +65,7 @@ func (m *Monitor) PlanStop(ctx context.Context, t *member.Term, targets stops.Ta
 func (m *Monitor) probeAssumed(ctx context.Context, t *member.Term, plan StopPlan, evidence stopEvidence) {
 	var members sync.WaitGroup
 	defer members.Wait()
-	members.Go(func() { maps.Copy(evidence.members, m.probeMembers(ctx, plan.assumedMembers)) })
+	members.Go(func() { maps.Copy(evidence.members, m.probeMembers(ctx, plan.assumedMembers, plan.assumesLinks)) })
 	for _, id := range plan.assumedNodes {
 		evidence.nodes[id] = true
 	}

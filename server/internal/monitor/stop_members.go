@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/health"
 	"github.com/metasrv/metasrv/internal/stops"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
@@ -21,6 +22,9 @@ type memberState struct {
 	fault string
 	// isFresh is true if the state is from after the start of the request.
 	isFresh bool
+	// hasFreshLinks is true if the same holds for links. The probes of the other members test the
+	// links of the metasrv leader.
+	hasFreshLinks bool
 	// processID is 0 if it is unknown.
 	processID uint64
 	links     []*peerpb.Link
@@ -38,7 +42,7 @@ func (m *Monitor) memberStates() map[string]memberState {
 		states[other.Record.GetId()] = m.stateOf(other)
 	}
 	status := m.member.Status()
-	own := memberState{voter: true, isFresh: true, processID: status.Process, links: states[m.member.ID()].links}
+	own := memberState{voter: true, isFresh: true, hasFreshLinks: true, processID: status.Process, links: states[m.member.ID()].links}
 	if status.DiskFull != nil {
 		own.fault = faultNotReady
 	}
@@ -58,15 +62,21 @@ func (m *Monitor) stateOf(other raftfsm.Member) memberState {
 	return state
 }
 
-// probeMembers asks the given members for their state now.
-func (m *Monitor) probeMembers(ctx context.Context, ids []string) map[string]memberState {
+// probeMembers asks the given members for their state now. If withLinks is set, they also test
+// their links.
+func (m *Monitor) probeMembers(ctx context.Context, ids []string, withLinks bool) map[string]memberState {
+	probe := m.member.ProbeMembers
+	if withLinks {
+		probe = m.member.ProbeMemberLinks
+	}
 	states := map[string]memberState{}
 	for _, id := range ids {
 		states[id] = memberState{voter: true, fault: faultSilent, isFresh: true}
 	}
-	for _, other := range m.member.ProbeMembers(ctx, ids) {
+	for _, other := range probe(ctx, ids) {
 		state := m.stateOf(other)
 		state.isFresh = true
+		state.hasFreshLinks = withLinks
 		states[other.Record.GetId()] = state
 	}
 	return states
@@ -101,23 +111,21 @@ func (p *StopPlan) addMembers(members map[string]memberState, ids []string) erro
 			left = append(left, id)
 		}
 	}
-	switch majority := voters/2 + 1; {
+	majority := voters/2 + 1
+	broken := health.BrokenLinks{}
+	for _, id := range left {
+		broken[id] = brokenLinks(members[id].links)
+	}
+	switch {
 	case len(left) < majority:
 		reason := fmt.Sprintf("%d of %d voters would be left, but the majority is %d%s", len(left), voters, majority, absent)
 		p.Verdict.Reasons = append(p.Verdict.Reasons, reason)
-	case largestReach(members, left) < majority:
+	case !broken.HasMajority(left, majority):
 		p.Verdict.Reasons = append(p.Verdict.Reasons, fmt.Sprintf("the voters %s would be left, but links between them are down or stalled", strings.Join(left, ", ")))
 	}
-	p.assumedMembers = slices.DeleteFunc(left, func(id string) bool { return members[id].isFresh })
+	p.assumesLinks = !slices.ContainsFunc(left, func(id string) bool { return members[id].hasFreshLinks && broken.Reach(id, left) >= majority })
+	p.assumedMembers = slices.DeleteFunc(left, func(id string) bool {
+		return members[id].hasFreshLinks || members[id].isFresh && !p.assumesLinks
+	})
 	return nil
-}
-
-// largestReach returns how many of the members ids one of them reaches at most, itself included.
-func largestReach(members map[string]memberState, ids []string) (largest int) {
-	isBroken := func(from, to string) bool { return slices.Contains(brokenLinks(members[from].links), to) }
-	for _, from := range ids {
-		reached := slices.DeleteFunc(slices.Clone(ids), func(to string) bool { return isBroken(from, to) || isBroken(to, from) })
-		largest = max(largest, len(reached))
-	}
-	return largest
 }
