@@ -76,6 +76,10 @@ type Member struct {
 	Zone string
 	// Status is nil if the member didn't respond. The cause is reported as a separate Problem.
 	Status *metasrvpb.StatusResponse
+	// Silent is true if the member doesn't respond to the metasrv leader. It may have a Status.
+	Silent bool
+	// BrokenLinks has the members to which this member reports a link that is down or stalled.
+	BrokenLinks []string
 }
 
 // Evaluate returns the health status of a cluster.
@@ -121,22 +125,6 @@ func stateOf(problems []Problem) State {
 		}
 	}
 	return state
-}
-
-// toleratedMemberFailures returns the number of further voter failures that the cluster tolerates
-// without losing quorum.
-func (c *Cluster) toleratedMemberFailures() int {
-	voters, ready := 0, 0
-	for _, m := range c.Members {
-		if !m.Voter {
-			continue
-		}
-		voters++
-		if m.Status != nil && m.Status.GetNotReady() == "" { // earlier releases never set NotReady
-			ready++
-		}
-	}
-	return max(0, ready-(voters/2+1))
 }
 
 // notReadyMemberProblems returns a problem for each member, voter or not, that is reachable but not

@@ -119,3 +119,26 @@ func TestLinkThatWasJustCutDoesNotCount(t *testing.T) {
 		wantStopVerdict(t, leader, followers[0], "")
 	})
 }
+
+func TestNoMemberMayFailWhileALinkIsDown(t *testing.T) {
+	inCluster(t, withoutFaults(3, 3), func(t *testing.T, c *cluster) {
+		leader, followers := rolesOf(t, c)
+		wantFailures := func(want uint32) {
+			t.Helper()
+			resp, err := metasrvpb.NewClusterClient(leader.conn).GetHealth(t.Context(), &metasrvpb.GetHealthRequest{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if resp.MemberFailures != want {
+				t.Errorf("%d members may fail, want %d", resp.MemberFailures, want)
+			}
+		}
+		wantFailures(1)
+		c.net.Hold(followers[0].ip, followers[1].ip)
+		time.Sleep(5 * time.Second)
+		wantFailures(0)
+		c.net.Release(followers[0].ip, followers[1].ip)
+		time.Sleep(5 * time.Second)
+		wantFailures(1)
+	})
+}

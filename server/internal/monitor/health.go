@@ -100,7 +100,7 @@ func (h *healthCache) evaluate() (*healthStatus, error) {
 func (s *snapshot) leaderCluster(own *metasrvpb.StatusResponse) *health.Cluster {
 	c := &health.Cluster{Leader: own, Pods: s.pods(), Now: s.now}
 	for _, other := range s.members {
-		known := health.Member{ID: other.Record.GetId(), Voter: other.Voter, NonVoter: !other.Voter}
+		known := health.Member{ID: other.Record.GetId(), Voter: other.Voter, NonVoter: !other.Voter, BrokenLinks: brokenLinks(other.Links)}
 		switch {
 		case known.ID == s.id:
 			known.Status = own

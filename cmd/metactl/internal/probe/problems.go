@@ -29,9 +29,9 @@ func HealthInput(results []Result, members []*metasrvpb.Member) health.Cluster {
 	if leader == nil {
 		c.ProbeProblems = append(c.ProbeProblems, noLeaderProblem(results, members))
 	}
-	voters := map[string]bool{}
+	byID := map[string]*metasrvpb.Member{}
 	for _, m := range members {
-		voters[m.GetId()] = m.GetVoter()
+		byID[m.GetId()] = m
 		if slices.ContainsFunc(results, func(a Result) bool { return a.Err == nil && !a.OtherCluster && a.ID == m.GetId() }) {
 			continue
 		}
@@ -43,12 +43,24 @@ func HealthInput(results []Result, members []*metasrvpb.Member) health.Cluster {
 	for _, a := range results {
 		counted := slices.ContainsFunc(c.Members, func(m health.Member) bool { return m.ID == a.ID }) // skip duplicate processes
 		if a.Err == nil && !a.OtherCluster && !counted {
-			votes, listed := voters[a.ID]
-			zone := a.Status.GetMember().GetZone()
-			c.Members = append(c.Members, health.Member{ID: a.ID, Voter: votes, NonVoter: listed && !votes, Zone: zone, Status: a.Status})
+			m, listed := byID[a.ID]
+			c.Members = append(c.Members, health.Member{
+				ID: a.ID, Voter: m.GetVoter(), NonVoter: listed && !m.GetVoter(), Zone: a.Status.GetMember().GetZone(), Status: a.Status,
+				Silent: m.GetSilentMs() > 0, BrokenLinks: brokenLinks(m),
+			})
 		}
 	}
 	return c
+}
+
+// brokenLinks returns the ids of the members to which m has a link that is down or stalled.
+func brokenLinks(m *metasrvpb.Member) (ids []string) {
+	for _, l := range m.GetLinks() {
+		if l.GetState() == metasrvpb.MemberLink_STATE_DOWN || l.GetState() == metasrvpb.MemberLink_STATE_STALLED {
+			ids = append(ids, l.GetMemberId())
+		}
+	}
+	return ids
 }
 
 // unreachableProblems returns the problems of endpoints and members that don't respond. hasLeader

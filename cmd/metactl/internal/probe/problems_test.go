@@ -184,3 +184,49 @@ func TestEndpointsOfOneCluster(t *testing.T) {
 		})
 	}
 }
+
+// The members all respond to metactl, but not all of them reach each other.
+func TestToleratedFailuresDependOnLinksAndSilence(t *testing.T) {
+	const down, stalled, lossy = metasrvpb.MemberLink_STATE_DOWN, metasrvpb.MemberLink_STATE_STALLED, metasrvpb.MemberLink_STATE_LOSSY
+	link := func(state metasrvpb.MemberLink_State, to ...string) (links []*metasrvpb.MemberLink) {
+		for _, id := range to {
+			links = append(links, &metasrvpb.MemberLink{MemberId: id, State: state})
+		}
+		return links
+	}
+	for name, test := range map[string]struct {
+		voters int
+		// links and silentMs belong to m2.
+		links    []*metasrvpb.MemberLink
+		silentMs uint64
+		zone     *metasrvpb.SilentZone
+		want     int
+	}{
+		"a lossy link":              {voters: 3, links: link(lossy, "m3"), want: 1},
+		"a link is down":            {voters: 3, links: link(down, "m3")},
+		"a link is stalled":         {voters: 3, links: link(stalled, "m1")},
+		"a link to a non-voter":     {voters: 3, links: link(down, "m4"), want: 1},
+		"a silent member":           {voters: 3, silentMs: 3000},
+		"a member of a silent zone": {voters: 3, zone: &metasrvpb.SilentZone{Name: "b", MemberIds: []string{"m2"}}},
+		"a presumed member":         {voters: 3, zone: &metasrvpb.SilentZone{Name: "b", PresumedMemberIds: []string{"m2"}}},
+		"five voters, one link":     {voters: 5, links: link(down, "m3"), want: 2},
+		"five voters, two links":    {voters: 5, links: link(down, "m3", "m4"), want: 1},
+	} {
+		var members []*metasrvpb.Member
+		var results []Result
+		for i := range 5 {
+			m := &metasrvpb.Member{Id: fmt.Sprint("m", i+1), GrpcAddr: "10.0.0.1:3002", Voter: i < test.voters}
+			members = append(members, m)
+			results = append(results, Result{ID: m.Id, Status: &metasrvpb.StatusResponse{Member: m, Leader: members[0], LeaderReady: i == 0}})
+		}
+		members[1].Links = test.links
+		members[1].SilentMs = test.silentMs
+		c := HealthInput(results, members)
+		if test.zone != nil {
+			c.Stats = &metasrvpb.StatsResponse{SilentZones: []*metasrvpb.SilentZone{test.zone}}
+		}
+		if got := health.Evaluate(c).MemberFailures; got != test.want {
+			t.Errorf("%s: %d members may fail, want %d", name, got, test.want)
+		}
+	}
+}
