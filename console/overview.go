@@ -1,6 +1,8 @@
 package console
 
 import (
+	"slices"
+
 	"github.com/metasrv/metasrv/internal/roundtrip"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -59,6 +61,11 @@ func (o overviewPage) Tolerance() string {
 // ToLeader returns the round trip of a member to the metasrv leader, in microseconds, or 0.
 func (o overviewPage) ToLeader(m *metasrvpb.Member) uint64 {
 	return roundtrip.LinkToLeader(m, o.Members.Data.GetMembers()).GetRoundTripUs()
+}
+
+// HasZones reports whether a member has a zone.
+func (o overviewPage) HasZones() bool {
+	return slices.ContainsFunc(o.Members.Data.GetMembers(), func(m *metasrvpb.Member) bool { return m.GetZone() != "" })
 }
 
 // FromLeader reports whether a response has the data that only the metasrv leader knows.

@@ -26,7 +26,7 @@ func (d *distantAPI) Invoke(ctx context.Context, method string, request, reply a
 			{Id: "m2", Links: []*metasrvpb.MemberLink{
 				{MemberId: "m1", RoundTripUs: 32_000, State: metasrvpb.MemberLink_STATE_LOSSY}, {MemberId: "m3", State: metasrvpb.MemberLink_STATE_DOWN},
 			}},
-			{Id: "m3"},
+			{Id: "m3", Zone: new("eu-west-1c")},
 		}
 	case *metasrvpb.ListNodesResponse:
 		resp.Nodes = []*metasrvpb.Node{node, {Peer: &metasrvpb.Peer{Id: 2}}}
@@ -42,5 +42,11 @@ func TestRoundTripsAreShown(t *testing.T) {
 		wantPage(t, console, "/", "31\u00a0ms", "32\u00a0ms", "link to m1 lossy", "link to m3 down")
 		wantPage(t, console, "/nodes", "1.2\u00a0ms", "a: 0.2\u00a0ms, b: 30\u00a0ms")
 		wantPage(t, console, "/nodes/1", "1.2\u00a0ms", "30\u00a0ms to <a href=\"nodes/2\">node 2</a> in zone b")
+	})
+}
+
+func TestZonesOfMembersAreShown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		wantPage(t, New(&distantAPI{fakeAPI{empty: true}}), "/", "<th>Zone", "eu-west-1c")
 	})
 }

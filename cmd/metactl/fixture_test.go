@@ -45,10 +45,11 @@ func (c *fakeCluster) nodes() []*metasrvpb.Node {
 	return nodes
 }
 
-// addLinks gives links to the members m1 and m2.
+// addLinks gives links to the members m1 and m2, and a zone to m1.
 func addLinks(m *metasrvpb.Member) {
 	switch m.Id {
 	case "m1":
+		m.Zone = new("a")
 		m.MajorityRoundTripUs = 1200
 		m.Links = []*metasrvpb.MemberLink{
 			{MemberId: "m2", RoundTripUs: 1200, State: metasrvpb.MemberLink_STATE_UP},

@@ -26,7 +26,9 @@ const listHelp = `Lists the members of the cluster. If they report their round t
   MAJORITY-RTT  the round trip to a majority of the voters. A write takes at least
                 this time while the member leads
   LINKS         the round trip to each member, in the order of the rows. A link may
-                also be lossy, stalled or down`
+                also be lossy, stalled or down
+
+The last column is ZONE if a member has a --zone.`
 
 // New returns the command "metactl member".
 func New(env *ctl.Env) *cobra.Command {
@@ -77,6 +79,10 @@ func listMembers(ctx context.Context, env *ctl.Env, c *client.Client) error {
 		if hasLinks {
 			columns = append(columns, "RTT", "MAJORITY-RTT", "LINKS")
 		}
+		hasZones := slices.ContainsFunc(resp.Members, func(m *metasrvpb.Member) bool { return m.GetZone() != "" })
+		if hasZones {
+			columns = append(columns, "ZONE")
+		}
 		g := output.NewGrid(w, columns...)
 		hasLeader := slices.ContainsFunc(resp.Members, (*metasrvpb.Member).GetLeader)
 		for _, m := range resp.Members {
@@ -88,6 +94,9 @@ func listMembers(ctx context.Context, env *ctl.Env, c *client.Client) error {
 			if hasLinks {
 				toLeader := roundtrip.LinkToLeader(m, resp.Members)
 				row = append(row, linkText(toLeader), roundtrip.Format(m.GetMajorityRoundTripUs()), linksText(m, resp.Members))
+			}
+			if hasZones {
+				row = append(row, m.GetZone())
 			}
 			g.Row(row...)
 		}
