@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 	"time"
+	"unicode"
 	"unicode/utf8"
 
 	"github.com/metasrv/metasrv"
@@ -39,9 +40,7 @@ func (c *Config) validateIdentity() error {
 	} else if err := member.ValidateID(c.NodeID); err != nil {
 		errs = append(errs, flagError("member-id", "%v", err))
 	}
-	if len(c.Zone) > metasrv.MaxNameLength || !utf8.ValidString(c.Zone) {
-		errs = append(errs, flagError("zone", "must be text of at most %d bytes, like the label zone of datanodes", metasrv.MaxNameLength))
-	}
+	errs = append(errs, validateZone(c.Zone))
 	if c.DataDir == "" {
 		errs = append(errs, flagError("data-dir", "is required; name a folder on a local disk that only this member uses"))
 	}
@@ -55,6 +54,23 @@ func (c *Config) validateIdentity() error {
 		errs = append(errs, flagError("bootstrap-token-file", "has no effect without --auth"))
 	}
 	return errors.Join(errs...)
+}
+
+// validateZone refuses a name that is unlikely to match the label zone of a datanode.
+func validateZone(zone string) error {
+	switch {
+	case len(zone) > metasrv.MaxNameLength || !utf8.ValidString(zone):
+		return flagError("zone", "must be text of at most %d bytes, like the label zone of datanodes", metasrv.MaxNameLength)
+	case strings.ContainsFunc(zone, unicode.IsControl):
+		return flagError("zone", "%q has a line break or another control character; remove it", zone)
+	case zone != strings.TrimSpace(zone):
+		return flagError("zone", "%q begins or ends with a space; remove it", zone)
+	case strings.Contains(zone, ","):
+		return flagError("zone", "%q has a comma, but a member is in one zone; give one name, for example a", zone)
+	case strings.Contains(zone, "="):
+		return flagError("zone", `%q has "="; give only the value of the label, for example a for zone=a`, zone)
+	}
+	return nil
 }
 
 func (c *Config) validateAudit() error {
