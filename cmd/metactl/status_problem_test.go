@@ -149,6 +149,7 @@ func exampleProblems() map[string][]health.Problem {
 		"RetainedTablesRestored":       {health.RetainedTablesRestored(2, 1024)},
 		"TableDropsBlocked":            {health.TableDropsBlocked(2, 7)},
 		"DrainBlocked":                 {health.DrainBlocked(1, "no room")},
+		"ZoneMisspelt":                 {health.ZoneMisspelt("m3", "C", "c")},
 		"ZoneLossStopsFailover":        {health.ZoneLossStopsFailover("a", 2, 3, 50)},
 		"MinInSyncNotApplied":          {health.MinInSyncNotApplied(3, 2, current, "datanode 1 lacks the ability")},
 		"NoSpareReplica":               {health.NoSpareReplica(3, 2, current)},

@@ -20,6 +20,14 @@ const KindSilentZone = "silent_zone"
 
 const cmdZoneFailover = "metactl config set zone-failover on"
 
+// ZoneMisspelt describes a member whose zone has no datanode, and differs from the zone similar of
+// some datanodes only by letter case or spaces.
+func ZoneMisspelt(member, zone, similar string) Problem {
+	return rowOf("misspelt_zone").problem("member %s has the zone %q, but datanodes have the zone %q, so they count as two zones", member, zone, similar).
+		ofMember(member).
+		run("Correct the label zone of the datanodes, or correct --zone of the member and restart it", cmdRestartMember)
+}
+
 // zoneOutage describes all silent zones of a cluster.
 type zoneOutage struct {
 	cluster *Cluster

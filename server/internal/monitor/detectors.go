@@ -25,7 +25,8 @@ var (
 	}
 	noticeDetectors = []detector{
 		backupNotices, restoreNotices, limitNotices, purgeNotices, riskNotices,
-		nodeTLSNotices, rollbackNotices, servingNotices, zoneNotices, blockedNotices, copyNotices, dataVersionNotices, refusedSenderNotices,
+		nodeTLSNotices, rollbackNotices, servingNotices, zoneNotices, misspeltZoneNotices,
+		blockedNotices, copyNotices, dataVersionNotices, refusedSenderNotices,
 		flapNotices, loadNotices, schedulerNotices, tableChangeNotices,
 		linkNotices, membershipNotices, securityNotices, retentionNotices, expiryNotices,
 	}

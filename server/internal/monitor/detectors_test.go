@@ -16,6 +16,7 @@ import (
 	"github.com/metasrv/metasrv/internal/nodehealth"
 	"github.com/metasrv/metasrv/internal/tablelimit"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/memory"
@@ -42,6 +43,15 @@ func healthySnapshot(t *testing.T) *snapshot {
 		members: membersAt("10.0.0.1:3002", "10.0.0.2:3002"),
 		memory:  health.Memory{Member: "a", Limit: 1 << 30, CanSetQuota: true},
 		nodes:   []heartbeat.NodeStatus{{ID: 1, State: live}, {ID: 2, State: live}},
+	}
+}
+
+// setZones sets the zone of the member "b", and makes the nodes datanodes in the given zones.
+func setZones(s *snapshot, member string, datanodes ...string) {
+	s.members[1].Record.Zone = member
+	for i, zone := range datanodes {
+		s.nodes[i].Role = metasrvpb.NodeRole_NODE_ROLE_DATANODE
+		s.nodes[i].Record = &storagepb.NodeRecord{Info: &metasrvpb.NodeInfo{Labels: map[string]string{"zone": zone}}}
 	}
 }
 
@@ -121,6 +131,7 @@ var clusterFaults = []fault{
 	{"crashing_request", func(s *snapshot) { s.crashingRequests = []nodehealth.CrashingRequest{{Region: someRegion}} }},
 	{"failed_node_link", func(s *snapshot) { s.verdict.FailedLinks = []nodehealth.Link{{To: 2}} }},
 	{"failed_zone_link", func(s *snapshot) { s.verdict.FailedZoneLinks = []nodehealth.ZoneLink{{Zones: [2]string{"a", "b"}}} }},
+	{"misspelt_zone", func(s *snapshot) { setZones(s, "C ", "c", "b") }},
 	{"blocked_replicas", func(s *snapshot) { s.blockedReplicas = []nodehealth.Blocked{{NeededBuild: "v1"}} }},
 	{"failed_copies", func(s *snapshot) { s.failedCopies = []nodehealth.FailedCopy{{Error: "no space"}} }},
 	{"full_log replaced_engine", func(s *snapshot) {
@@ -188,6 +199,9 @@ func testFaults(t *testing.T, faults []fault, find detector) {
 func TestHarmlessSnapshots(t *testing.T) {
 	for name, change := range map[string]func(s *snapshot){
 		"a refused certificate while all nodes are live": func(s *snapshot) { s.tlsRejection = "from 10.0.0.7" },
+		"a member in a zone without datanodes":           func(s *snapshot) { setZones(s, "c", "a", "b") },
+		"a member in one of two similar zones":           func(s *snapshot) { setZones(s, "C", "c", "C") },
+		"a member and datanodes without zones":           func(s *snapshot) { setZones(s, "", " ", "b") },
 		"a short stall": func(s *snapshot) {
 			s.progress = &ProcedureProgress{LongestStall: moves.StalledProcedure{For: time.Minute}}
 		},

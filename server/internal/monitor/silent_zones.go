@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/health"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/scheduler/observed"
@@ -132,3 +134,28 @@ func datanodesOf(zones []*metasrvpb.SilentZone) map[uint64]bool {
 	}
 	return nodes
 }
+
+// misspeltZoneNotices finds the members whose zone has no datanode, and resembles the zone of a
+// datanode.
+func misspeltZoneNotices(s *snapshot) (notices []health.Problem) {
+	inUse := map[string]bool{}
+	for _, n := range s.nodes {
+		if n.Role == metasrvpb.NodeRole_NODE_ROLE_DATANODE {
+			inUse[n.Record.GetInfo().GetLabels()["zone"]] = true
+		}
+	}
+	zones := slices.Sorted(maps.Keys(inUse))
+	for _, m := range s.members {
+		zone := m.Record.GetZone()
+		if zone == "" || inUse[zone] {
+			continue
+		}
+		i := slices.IndexFunc(zones, func(other string) bool { return strings.EqualFold(withoutSpaces(zone), withoutSpaces(other)) })
+		if i >= 0 {
+			notices = append(notices, health.ZoneMisspelt(m.Record.GetId(), zone, zones[i]))
+		}
+	}
+	return notices
+}
+
+func withoutSpaces(text string) string { return strings.Join(strings.Fields(text), "") }
