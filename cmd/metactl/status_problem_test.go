@@ -368,7 +368,8 @@ func checkRemedy(line string) error {
 	}
 	others := regexp.MustCompile(`^(metasrv (recover|restore( FILE( --rehearsal)?)?|rebuild( \d+)?)|` +
 		`systemctl (start|stop|restart|reload|disable --now) metasrv|mv \S+ \S+|` +
-		`rm -r ROLLBACK-FOLDER|timedatectl set-ntp true)$`)
+		`rm -r ROLLBACK-FOLDER|timedatectl set-ntp true|` +
+		`ping -M do -s 1472 HOST|ip -s link|nc -vz -w 3 HOST RAFT-PORT)$`)
 	if !others.MatchString(line) {
 		return errors.New("the test doesn't know this command")
 	}

@@ -20,16 +20,22 @@ func LeaderStalled(id string, voters []string) Problem {
 
 // MemberLinkFaulty describes the links from member id to others, which are all in the given state.
 func MemberLinkFaulty(id string, others []string, state peerpb.LinkState) Problem {
-	fault, advice := "is down, although the members run", "Check the routes and the firewalls between them"
+	describe := func(fault string) Problem {
+		return rowOf("faulty_member_link").problem("the network between member %s and %s %s", id, nameAll("member", others, uint64(len(others))), fault).
+			ofMember(id)
+	}
+	var p Problem
 	switch state {
 	case peerpb.LinkState_LINK_STATE_LOSSY:
-		fault, advice = "loses packets", "Check their hosts for network errors, and for a shortage of CPU"
+		p = describe("loses packets").
+			run("Check their hosts for a shortage of CPU, and for network errors", "ip -s link")
 	case peerpb.LinkState_LINK_STATE_STALLED:
-		fault, advice = "passes small packets, but no log entries", "Check the MTU on the way"
+		p = describe("passes small packets, but no log entries").
+			run("Correct the MTU of their hosts, or of a tunnel between them. With an MTU of 1500, this must pass from one host to the other",
+				"ping -M do -s 1472 HOST")
 	default:
+		p = describe("is down, although the members run").
+			run("Check the routes and the firewalls between them. This must connect from each host to the other", "nc -vz -w 3 HOST RAFT-PORT")
 	}
-	return rowOf("faulty_member_link").problem("the network between member %s and %s %s", id, nameAll("member", others, uint64(len(others))), fault).
-		ofMember(id).
-		inspect(advice, cmdListMembers).
-		run("After the repair, wait until the members have caught up", cmdAwaitCatchUp)
+	return p.inspect("After the repair, check that the column LINKS shows no fault", cmdListMembers)
 }
