@@ -158,7 +158,7 @@ func (c *fakeCluster) delay(
 func (m *fakeMember) leads() bool { return m.index == int(m.cluster.leads.Load()) }
 
 func (c *fakeCluster) isHealthy() bool {
-	return slices.Contains([]string{"healthy", "slow", "broken", "waiting", "fed", "young", "leased", "lost", "unserved", "deaf", "paused", "distant"}, c.state)
+	return slices.Contains([]string{"healthy", "slow", "broken", "waiting", "fed", "young", "leased", "lost", "unserved", "deaf", "paused", "distant", "cut"}, c.state)
 }
 
 func (c *fakeCluster) hasLeader() bool { return c.state != "leaderless" && c.state != "bootstrapping" }
@@ -195,6 +195,8 @@ func (m *fakeMember) pb() *metasrvpb.Member {
 func (m *fakeMember) refuse(h *metasrvpb.RequestHeader) error {
 	stale := h.GetReadLevel() == metasrvpb.ReadLevel_READ_LEVEL_STALE
 	switch {
+	case !stale && m.leads() && m.cluster.state == "cut":
+		return status.Error(codes.Unavailable, "connection timed out")
 	case stale || m.leads() && m.cluster.isHealthy():
 		return nil
 	case m.leads() && m.cluster.state == "takeover":

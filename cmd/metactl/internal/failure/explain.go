@@ -122,6 +122,9 @@ func Explain(ctx context.Context, env *ctl.Env, err error) output.SafeText {
 			probe.MissingLeaderText(results), endpointTable(results), noLeaderHint(results))
 	}
 	switch {
+	case isDomain && !inTime && domain.Reason == metasrv.ErrNotLeader.Reason:
+		return output.Textf("no response from the metasrv leader within %v. The last error was: %s\n%s"+
+			"Try again with a longer --timeout. If that fails, check the network to the leader.", env.Timeout, domain.Error(), endpointTable(results))
 	case isDomain:
 		return withErrorHint(output.Textf("%s\n%s", textWithCause(domain, err),
 			output.SafeText(strings.TrimSuffix(string(endpointTable(results)), "\n"))), domain.Reason)
