@@ -42,3 +42,26 @@ func TestStalledLinkGivesNoMajority(t *testing.T) {
 		}
 	}
 }
+
+// Members of earlier releases respond to a probe of their links, but report none.
+func TestMembersWithoutLinksAreProbedOnce(t *testing.T) {
+	for _, test := range []struct {
+		follower memberState
+		want     string
+	}{
+		{memberState{voter: true, isFresh: true}, "[m2 m3]"},
+		{memberState{voter: true, isFresh: true, hasFreshLinks: true}, "[]"},
+	} {
+		members := map[string]memberState{"m1": {voter: true, isFresh: true, hasFreshLinks: true}, "m2": test.follower, "m3": test.follower}
+		plan := StopPlan{Verdict: &metasrvpb.StopVerdict{}, Current: &storagepb.StopReservations{}}
+		if err := plan.addMembers(members, []string{"m1"}); err != nil {
+			t.Fatal(err)
+		}
+		if len(plan.Verdict.Reasons) > 0 {
+			t.Errorf("%+v: the stop is refused: %s", test.follower, plan.Verdict.Reasons)
+		}
+		if got := fmt.Sprint(plan.assumedMembers); got != test.want {
+			t.Errorf("%+v: the members to probe are %s, want %s", test.follower, got, test.want)
+		}
+	}
+}
