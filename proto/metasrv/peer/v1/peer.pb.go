@@ -656,7 +656,8 @@ type TermRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Asks for not_ready, notices and report, too.
 	Readiness bool `protobuf:"varint,1,opt,name=readiness,proto3" json:"readiness,omitempty"`
-	// Set if the sender measures its link to the member.
+	// Set if the sender measures its link to the member. Together with readiness, it makes the member
+	// test its own links before it responds.
 	Ping          *PingRequest `protobuf:"bytes,2,opt,name=ping,proto3" json:"ping,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
