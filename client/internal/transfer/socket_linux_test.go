@@ -30,15 +30,27 @@ func connect(t *testing.T, host string) (near, far net.Conn) {
 	return near, far
 }
 
+// fill writes until the buffers of conn are full, and returns the number of bytes.
+func fill(t *testing.T, conn net.Conn) int {
+	t.Helper()
+	data := make([]byte, 64<<20)
+	for {
+		_ = conn.SetWriteDeadline(time.Now().Add(200 * time.Millisecond))
+		written, err := conn.Write(data)
+		if !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Fatalf("the write has ended with %v, although nobody reads", err)
+		}
+		if written > 0 { // on a busy machine, the deadline may pass before the write
+			return written
+		}
+	}
+}
+
 func TestSocketCountersTellAcceptedFromArrived(t *testing.T) {
 	for _, host := range []string{"127.0.0.1", "::1"} {
 		t.Run(host, func(t *testing.T) {
 			near, far := connect(t, host)
-			_ = near.SetWriteDeadline(time.Now().Add(200 * time.Millisecond))
-			written, err := near.Write(make([]byte, 64<<20))
-			if !errors.Is(err, os.ErrDeadlineExceeded) {
-				t.Fatalf("the write has ended with %v, although nobody reads", err)
-			}
+			written := fill(t, near)
 			before, known := readCounters(near.LocalAddr(), near.RemoteAddr())
 			if !known {
 				t.Fatal("the kernel has no counters: it needs the module tcp_diag")
