@@ -107,7 +107,7 @@ func forEachLayout(t *testing.T, test func(t *testing.T, c *cluster, maxStall ti
 	t.Parallel()
 	for _, distance := range []struct{ roundTrip, maxStall time.Duration }{
 		{2 * time.Millisecond, 6 * time.Second},
-		{80 * time.Millisecond, 8 * time.Second}, // an election takes a second longer
+		{80 * time.Millisecond, 10 * time.Second}, // each round of an election takes a second longer
 	} {
 		for _, leaderZone := range []string{"a", "c"} {
 			t.Run(fmt.Sprintf("%s apart, led from %s", distance.roundTrip, leaderZone), func(t *testing.T) {

@@ -12,9 +12,9 @@ import (
 const (
 	// resumeBound is the longest stall of writes in the zones that work.
 	resumeBound = 6 * time.Second
-	// farResumeBound replaces it for zones that are farRoundTrip apart, where an election takes a
-	// second longer.
-	farResumeBound, farRoundTrip = 8 * time.Second, 80 * time.Millisecond
+	// farResumeBound replaces it for zones that are farRoundTrip apart, where each round of an
+	// election takes a second longer.
+	farResumeBound, farRoundTrip = 10 * time.Second, 80 * time.Millisecond
 	// A flapping zone is away for flapTime, and then back for flapTime.
 	flapTime = 3 * time.Second
 )
@@ -46,14 +46,19 @@ func TestZoneIsCutOffAndFlaps(t *testing.T) {
 			test.layout.datanodes = 6
 			c := start(t, test.layout)
 			loads := []*load{c.writeRows(zoneNames...), c.writeMetadata(zoneNames...)}
-			c.failZone("a", "is cut off", loads, func() {
+			cutBound, flapBound := resumeBound, resumeBound
+			if c.roundTrip == farRoundTrip {
+				cutBound = farResumeBound
+				flapBound = farResumeBound + flapTime // the first stall may last into the second outage
+			}
+			c.failZone("a", "is cut off", loads, cutBound, func() {
 				test.cut(c.net, c.net.Zones("a"), c.others("a"))
-				time.Sleep(c.maxStall() + 2*time.Second)
+				time.Sleep(cutBound + 2*time.Second)
 				c.net.Heal()
 			})
 			c.awaitWrites("a")
 			c.awaitInSync()
-			c.failZone("b", "flaps", loads, func() { c.flap("b", 3, test.flap) })
+			c.failZone("b", "flaps", loads, flapBound, func() { c.flap("b", 3, test.flap) })
 			c.awaitWrites("b")
 			for _, l := range loads {
 				l.checkHistory()
@@ -62,15 +67,8 @@ func TestZoneIsCutOffAndFlaps(t *testing.T) {
 	}
 }
 
-func (c *cluster) maxStall() time.Duration {
-	if c.roundTrip == farRoundTrip {
-		return farResumeBound
-	}
-	return resumeBound
-}
-
 // failZone moves leaders into a zone, calls fault, and checks the stalls in the other zones.
-func (c *cluster) failZone(zone, what string, loads []*load, fault func()) {
+func (c *cluster) failZone(zone, what string, loads []*load, bound time.Duration, fault func()) {
 	index := slices.Index(zoneNames, zone)
 	c.moveLeadership(c.members[index])
 	c.ensureRegionLeader(uint64(index + 1))
@@ -83,7 +81,7 @@ func (c *cluster) failZone(zone, what string, loads []*load, fault func()) {
 	fault()
 	for _, l := range loads {
 		l.awaitFlowing(working...)
-		c.checkBound(fmt.Sprintf("the longest stall of %s while zone %s %s", l.name, zone, what), l.stallsSince(began, working...).longest(), c.maxStall())
+		c.checkBound(fmt.Sprintf("the longest stall of %s while zone %s %s", l.name, zone, what), l.stallsSince(began, working...).longest(), bound)
 	}
 }
 
