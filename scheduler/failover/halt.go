@@ -9,6 +9,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/plural"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/control"
@@ -48,6 +49,7 @@ func detectMassFailure(
 	if len(silent)*100 <= (outage.Nodes+len(silent))*maxPercent {
 		return control.Halt{} // avoid canFailOver, which may read all routes
 	}
+	allSilent := len(silent)
 	silent = slices.DeleteFunc(silent, func(n silentNode) bool { // it went silent earlier, or at an unknown time
 		return (!n.Heard || n.silence > together) && !canFailOver(n.ID)
 	})
@@ -58,8 +60,12 @@ func detectMassFailure(
 	if !outage.Exceeds(settings) {
 		return control.Halt{}
 	}
-	return outage.Halt(fmt.Sprintf("%d of %d datanodes are silent since about the same time, which is more than %d %%: "+
-		"more likely the network or metasrv is at fault", outage.Failed, outage.Nodes, maxPercent))
+	reason := fmt.Sprintf("%d of %d datanodes are silent since about the same time, which is more than %d %%: "+
+		"more likely the network or metasrv is at fault", outage.Failed, outage.Nodes, maxPercent)
+	if omitted := allSilent - len(silent); omitted > 0 {
+		reason += fmt.Sprintf(" (not counting %s without a region that could fail over)", plural.Count(omitted, "silent datanode"))
+	}
+	return outage.Halt(reason)
 }
 
 type silentNode struct {

@@ -15,23 +15,29 @@ func TestSilentZoneIsOneProblem(t *testing.T) {
 		zones    []string
 		replicas uint32
 		prepare  func(*scenario)
-		want     []string
-		others   int
+		// stagger is how much earlier than the rest of its zone datanode 1 is cut off.
+		stagger time.Duration
+		want    []string
+		others  int
 	}{
 		"three zones": {
-			zones: []string{"c", "c", "a", "a", "b", "b"}, replicas: 3,
+			zones: []string{"c", "c", "a", "a", "b", "b"}, replicas: 3, stagger: 900 * time.Millisecond,
 			want: []string{"6 regions are short", "The other zones serve all regions", "metactl node drain"},
 		},
 		"one replica": {
-			zones: []string{"c", "c", "a", "a", "b", "b"}, replicas: 1,
+			zones: []string{"c", "c", "a", "a", "b", "b"}, replicas: 1, stagger: 900 * time.Millisecond,
 			want: []string{"2 regions can't be written (table t)", "metactl region recover --node"},
 		},
 		"a zone that halts failover": {
 			zones: []string{"c", "c", "c", "a"}, replicas: 3,
 			want: []string{"can't be written", "3 of 4 datanodes are silent", "metactl config set zone-failover on"},
 		},
+		"a halt after the first failover": {
+			zones: []string{"c", "c", "c", "a"}, replicas: 3, stagger: 2200 * time.Millisecond,
+			want: []string{"2 of 3 datanodes are silent", "not counting 1 silent datanode without a region that could fail over"},
+		},
 		"maintenance": {
-			zones: []string{"c", "c", "a", "a", "b", "b"}, replicas: 3, others: 1,
+			zones: []string{"c", "c", "a", "a", "b", "b"}, replicas: 3, others: 1, stagger: 900 * time.Millisecond,
 			prepare: func(c *scenario) {
 				mode := &metasrvpb.MaintenanceMode{Reason: "a test"}
 				c.configure(&metasrvpb.ConfigureRequest{Change: &metasrvpb.ConfigureRequest_BeginMaintenance{BeginMaintenance: mode}})
@@ -49,7 +55,7 @@ func TestSilentZoneIsOneProblem(t *testing.T) {
 					test.prepare(c)
 				}
 				c.node(1).cutOff(true)
-				time.Sleep(900 * time.Millisecond)
+				time.Sleep(test.stagger)
 				for _, n := range c.nodes[1:slices.Index(test.zones, "a")] {
 					n.cutOff(true)
 				}
