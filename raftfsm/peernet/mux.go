@@ -229,7 +229,7 @@ func (m *Mux) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, erro
 	if err != nil {
 		return nil, err
 	}
-	return &clientConn{Conn: conn}, nil
+	return newClientConn(conn), nil
 }
 
 // DialPeer opens a connection for the peer protocol.

@@ -5,6 +5,7 @@ import (
 	"net"
 	"os"
 	"slices"
+	"sync"
 	"time"
 )
 
@@ -81,35 +82,78 @@ func (c *patientConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// clientConn is the end of a raft connection that sends requests and reads responses.
+// clientConn is the end of a raft connection that sends requests and reads responses. It takes
+// raft's deadlines as the boundaries between messages. In a pipeline, one goroutine sends while
+// another one reads.
 type clientConn struct {
 	net.Conn
+	mu sync.Mutex
+	// sending is the request that is being written, and awaited the one whose response is read.
+	sending, awaited *sentRequest
+	// queued has the requests of a pipeline whose responses come after that one.
+	queued []*sentRequest
 	// responseTimeout is the timeout for reading the response.
 	responseTimeout time.Duration
-	// installTime is added to the timeouts if the request is a snapshot.
-	installTime time.Duration
-	// requestBytes is how much of the current request is written.
-	requestBytes int
 }
 
-// SetDeadline converts t into the timeout for reading the response. Raft calls it before each RPC.
+// sentRequest is what the timeouts of a request depend on.
+type sentRequest struct {
+	// bytes is how much of the request is written.
+	bytes int
+	// installTime is added to the timeouts if the request is a snapshot.
+	installTime time.Duration
+}
+
+func newClientConn(conn net.Conn) *clientConn {
+	first := &sentRequest{}
+	return &clientConn{Conn: conn, sending: first, awaited: first}
+}
+
+// SetDeadline converts t into the timeout for reading the response. Raft calls it before each RPC
+// outside a pipeline.
 func (c *clientConn) SetDeadline(t time.Time) error {
-	c.responseTimeout, c.installTime, c.requestBytes = time.Until(t), 0, 0
+	return errors.Join(c.SetWriteDeadline(t), c.SetReadDeadline(t))
+}
+
+// SetWriteDeadline begins a request.
+func (c *clientConn) SetWriteDeadline(time.Time) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.sending = &sentRequest{}
+	c.queued = append(c.queued, c.sending)
+	return nil
+}
+
+// SetReadDeadline begins the wait for the next response, and converts t into its timeout.
+func (c *clientConn) SetReadDeadline(t time.Time) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.responseTimeout = time.Until(t)
+	if len(c.queued) > 0 {
+		c.awaited = c.queued[0]
+		c.queued = slices.Delete(c.queued, 0, 1)
+	}
 	return nil
 }
 
 // Write sends a part of a request.
 func (c *clientConn) Write(p []byte) (int, error) {
-	if c.requestBytes == 0 && len(p) > 0 && p[0] == rpcInstallSnapshot {
-		c.installTime = SnapshotInstallTimeout
+	c.mu.Lock()
+	if c.sending.bytes == 0 && len(p) > 0 && p[0] == rpcInstallSnapshot {
+		c.sending.installTime = SnapshotInstallTimeout
 	}
-	c.requestBytes += len(p)
-	return writeWithProgress(c.Conn, p, SendStallTimeout+c.installTime)
+	c.sending.bytes += len(p)
+	timeout := SendStallTimeout + c.sending.installTime
+	c.mu.Unlock()
+	return writeWithProgress(c.Conn, p, timeout)
 }
 
 // Read waits for the response.
 func (c *clientConn) Read(p []byte) (int, error) {
-	if err := c.SetReadDeadline(time.Now().Add(c.responseTimeout + max(c.installTime, drainTime(c.requestBytes)))); err != nil {
+	c.mu.Lock()
+	timeout := c.responseTimeout + max(c.awaited.installTime, drainTime(c.awaited.bytes))
+	c.mu.Unlock()
+	if err := c.Conn.SetReadDeadline(time.Now().Add(timeout)); err != nil {
 		return 0, err
 	}
 	return c.Conn.Read(p)

@@ -55,7 +55,7 @@ var slogLevels = map[hclog.Level]slog.Level{
 func (l *Logger) Log(level hclog.Level, msg string, args ...any) {
 	to, known := slogLevels[level]
 	switch {
-	case l.stopping.Load(), hasLeadershipLostError(args):
+	case l.stopping.Load(), hasDroppedRPCError(args):
 		to = slog.LevelDebug
 	case !known:
 		to = slog.LevelInfo
@@ -67,6 +67,8 @@ func (l *Logger) Log(level hclog.Level, msg string, args ...any) {
 		}
 	case msg == "failed to get log" && slices.Equal(args, []any{"index", uint64(1), "error", raft.ErrLogNotFound}):
 		to = slog.LevelDebug // an empty member gets a snapshot
+	case msg == "pipelining replication", msg == "aborting pipeline replication":
+		to = slog.LevelDebug
 	case msg == "entering leader state":
 		l.absent.markLeaderSeen()
 	case msg == "failed to make requestVote RPC" && !hasTLSError(args):
@@ -101,12 +103,12 @@ func hasTLSError(args []any) bool {
 	})
 }
 
-// hasLeadershipLostError reports whether args contain the error for an RPC that was dropped because
-// this member lost the leadership.
-func hasLeadershipLostError(args []any) bool {
+// hasDroppedRPCError reports whether args contain the error for an RPC that was dropped because
+// this member lost the leadership, or because its pipeline had ended. The retry logs a lasting cause.
+func hasDroppedRPCError(args []any) bool {
 	return slices.ContainsFunc(args, func(arg any) bool {
 		err, is := arg.(error)
-		return is && (errors.Is(err, transport.ErrDeposed) || errors.Is(err, transport.ErrTermOver))
+		return is && (errors.Is(err, transport.ErrDeposed) || errors.Is(err, transport.ErrTermOver) || errors.Is(err, raft.ErrPipelineShutdown))
 	})
 }
 

@@ -75,11 +75,7 @@ func (p *pacer) throttleAfterSend(id raft.ServerID, entries []*raft.Log, sentAt 
 	if !p.isNonvoter(id) {
 		return
 	}
-	bytes := 0
-	for _, e := range entries {
-		bytes += len(e.Data)
-	}
-	p.wait(p.nextDelay(id, bytes, sentAt, time.Now()))
+	p.wait(p.nextDelay(id, dataBytes(entries), sentAt, time.Now()))
 }
 
 // nextDelay charges bytes against the rate limit of member id, and returns the delay before the

@@ -15,8 +15,8 @@ type progressTracker struct {
 
 // Progress is the replication progress and latency of one follower.
 type Progress struct {
-	// Sent counts the AppendEntries requests that carried entries. pendingSince is when the latest
-	// one was sent, or zero once it has completed.
+	// Sent counts the AppendEntries requests that carried entries. pendingSince is when the wait for
+	// the next response began, or zero if none is in flight.
 	Sent         uint64
 	pendingSince time.Time
 	// Stored is the latest request that the follower has acknowledged. Took is its round-trip time.
@@ -50,9 +50,12 @@ func (p *progressTracker) begin(id raft.ServerID, req *raft.AppendEntriesRequest
 	defer p.mu.Unlock()
 	m := p.members[id]
 	m.Sent++
-	m.pendingSince = time.Now()
+	now := time.Now()
+	if m.pendingSince.IsZero() {
+		m.pendingSince = now
+	}
 	p.members[id] = m
-	return Message{Number: m.Sent, sentAt: m.pendingSince, Last: req.PrevLogEntry + uint64(len(req.Entries))}
+	return Message{Number: m.Sent, sentAt: now, Last: req.PrevLogEntry + uint64(len(req.Entries))}
 }
 
 // end records that a request has completed. stored is true if member id has acknowledged its
@@ -67,8 +70,11 @@ func (p *progressTracker) end(id raft.ServerID, message Message, stored bool) {
 	if stored && message.Number > m.Stored.Number {
 		m.Stored, m.Took = message, time.Since(message.sentAt)
 	}
-	if message.Number == m.Sent { // ignore a late response to an older request
+	switch {
+	case message.Number == m.Sent:
 		m.pendingSince = time.Time{}
+	case stored && !m.pendingSince.IsZero():
+		m.pendingSince = time.Now()
 	}
 	p.members[id] = m
 }
@@ -108,7 +114,7 @@ func (m Progress) UnansweredFor(term uint64) time.Duration {
 	return time.Since(m.unansweredSince)
 }
 
-// PendingFor returns how long the latest request has been in flight, or 0 if it has completed.
+// PendingFor returns how long the requests in flight have had no response, or 0 if there are none.
 func (m Progress) PendingFor() time.Duration {
 	if m.pendingSince.IsZero() {
 		return 0

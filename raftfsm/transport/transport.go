@@ -17,15 +17,6 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
 
-// Size limits for an AppendEntries request.
-const (
-	// MaxAppendEntries is the maximum number of entries per request.
-	MaxAppendEntries = 32
-	// MaxAppendBytes is the maximum total size of the entries in a request, unless there is only
-	// one entry. Writing a larger request could exceed the receiver's disk timeout.
-	MaxAppendBytes = 8 << 20
-)
-
 // Transport wraps raft.NetworkTransport. Set its fields before raft starts.
 //
 // It holds back entries for unreachable members, rate-limits non-voters, and pins log entries for
@@ -39,6 +30,7 @@ type Transport struct {
 	progress     *progressTracker
 	pacer        *pacer
 	inbox        *inbox
+	commits      commitFeed
 	// inboxWG tracks the goroutine that runs inbox.run.
 	inboxWG sync.WaitGroup
 	// term returns the current term of raft. It is nil while raft starts.
@@ -66,6 +58,9 @@ type Transport struct {
 	TimeoutNowLimit time.Duration
 	// RoundTrip, if set, returns the usual round trip to member id. It extends TimeoutNowLimit.
 	RoundTrip func(id raft.ServerID) time.Duration
+	// FastestRoundTrip, if set, returns the round trip of the idle network to member id. Without it,
+	// only one request with entries is in flight.
+	FastestRoundTrip func(id raft.ServerID) time.Duration
 	// BeforeTimeoutNow, if set, is called before each TimeoutNow RPC. Tests use it to delay a
 	// leadership transfer.
 	BeforeTimeoutNow func()
@@ -75,12 +70,9 @@ type Transport struct {
 // cover the receiver's disk write.
 func New(layer raft.StreamLayer, timeout time.Duration, log *logstore.Store, logger hclog.Logger) *Transport {
 	network := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream:  layer,
-		MaxPool: maxPooledConns,
-		// Disable pipelining, because it can deadlock after a follower rejects an append
-		// (hashicorp/raft#612, not fixed in v1.7.3): pipelineReplicate sends again while nobody
-		// reads the responses. With group commit, this costs nothing measurable.
-		MaxRPCsInFlight: 1,
+		Stream:          layer,
+		MaxPool:         maxPooledConns,
+		MaxRPCsInFlight: maxInFlight,
 		Timeout:         timeout,
 		Logger:          logger,
 	})
@@ -137,55 +129,93 @@ var ErrDeposed = errors.New("this member is not the metasrv leader")
 // down, but it does so when its lease ends.
 func (t *Transport) Resign(term uint64) { t.resignedTerm.Store(term) }
 
-// AppendEntries sends entries or a heartbeat to another member.
+// AppendEntries sends entries or a heartbeat to another member, and waits for the response.
 func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	// Drop the heartbeats of a deposed leader, because they make followers reject other candidates.
-	// Raft itself keeps sending them until its replication goroutine has finished.
-	if isHeartbeat(req) && !t.log.IsLeading() || t.hasResigned(req.Term) {
+	if isHeartbeat(req) {
+		return t.sendHeartbeat(id, addr, req, resp)
+	}
+	if t.hasResigned(req.Term) {
 		return ErrDeposed
 	}
 	full := len(req.Entries) == MaxAppendEntries
-	truncateToMaxBytes(req)
-	message, stored := t.progress.begin(id, req), false
-	defer func() { t.progress.end(id, message, stored) }()
-	responded := func(error) {}
-	if !isHeartbeat(req) {
-		responded = t.progress.expectResponse(id, req.Term)
-		t.reachability.awaitReachable(id, req.Term)
-		if !t.isCurrentTerm(req.Term) {
-			return ErrTermOver
-		}
+	t.resize(req)
+	call := t.beginCall(id, req)
+	t.reachability.awaitReachable(id, req.Term)
+	if err := t.prepare(req); err != nil {
+		t.progress.end(id, call.message, false)
+		return err
 	}
-	// The leader writes entries in the background, but raft counts them as stored immediately (see
-	// logstore/parallel.go). So cap the commit index at the last entry that is really on disk.
-	committed := t.log.CapToDurable(req.LeaderCommitIndex)
-	req.LeaderCommitIndex = committed
-	capCommitIndex(req)
 	began := time.Now()
 	err := t.NetworkTransport.AppendEntries(id, t.dialTarget(id, addr), req, resp)
-	responded(err)
-	t.reachability.record(id, err)
-	stored = err == nil && resp.Success
-	if err == nil && resp.Success && !isHeartbeat(req) {
-		t.log.Pins().AdvancePin(id, req.PrevLogEntry+uint64(len(req.Entries)), committed)
-		if full {
-			t.pacer.throttleAfterSend(id, req.Entries, began)
-		}
+	t.endCall(call, resp, err)
+	if err == nil && resp.Success && full {
+		t.pacer.throttleAfterSend(id, req.Entries, began)
 	}
 	return err
 }
 
+func (t *Transport) sendHeartbeat(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	// Drop the heartbeats of a deposed leader, because they make followers reject other candidates.
+	// Raft itself keeps sending them until its replication goroutine has finished.
+	if !t.log.IsLeading() || t.hasResigned(req.Term) {
+		return ErrDeposed
+	}
+	err := t.NetworkTransport.AppendEntries(id, t.dialTarget(id, addr), req, resp)
+	t.reachability.record(id, err)
+	return err
+}
+
+// prepare checks that req may still be sent, and corrects its commit index. Call it after the
+// entries and the commit index of req were read.
+func (t *Transport) prepare(req *raft.AppendEntriesRequest) error {
+	if err := t.checkTerm(req.Term); err != nil {
+		return err
+	}
+	// The leader writes entries in the background, but raft counts them as stored immediately (see
+	// logstore/parallel.go). So cap the commit index at the last entry that is really on disk.
+	req.LeaderCommitIndex = t.log.CapToDurable(req.LeaderCommitIndex)
+	capCommitIndex(req)
+	return nil
+}
+
+// checkTerm returns an error if this member must send no more appends of term.
+func (t *Transport) checkTerm(term uint64) error {
+	switch {
+	case t.hasResigned(term):
+		return ErrDeposed
+	case !t.isCurrentTerm(term):
+		return ErrTermOver
+	}
+	return nil
+}
+
 func (t *Transport) hasResigned(term uint64) bool { return term > 0 && term <= t.resignedTerm.Load() }
 
-// truncateToMaxBytes truncates req.Entries to MaxAppendBytes, keeping at least one entry. Raft
-// resumes after the last entry in req, so the rest follows in the next request.
-func truncateToMaxBytes(req *raft.AppendEntriesRequest) {
-	bytes := 0
-	for i, entry := range req.Entries {
-		if bytes += len(entry.Data); i > 0 && bytes > MaxAppendBytes {
-			req.Entries = req.Entries[:i]
-			return
-		}
+// appendCall is an AppendEntries request in flight that is no heartbeat.
+type appendCall struct {
+	id      raft.ServerID
+	req     *raft.AppendEntriesRequest
+	message Message
+	// committed is the leader's commit index, before prepare has capped it for the follower.
+	committed uint64
+	responded func(error)
+}
+
+func (t *Transport) beginCall(id raft.ServerID, req *raft.AppendEntriesRequest) *appendCall {
+	return &appendCall{
+		id: id, req: req, message: t.progress.begin(id, req), committed: t.log.CapToDurable(req.LeaderCommitIndex),
+		responded: t.progress.expectResponse(id, req.Term),
+	}
+}
+
+// endCall records the outcome of call.
+func (t *Transport) endCall(call *appendCall, resp *raft.AppendEntriesResponse, err error) {
+	stored := err == nil && resp.Success
+	call.responded(err)
+	t.reachability.record(call.id, err)
+	t.progress.end(call.id, call.message, stored)
+	if stored {
+		t.log.Pins().AdvancePin(call.id, call.req.PrevLogEntry+uint64(len(call.req.Entries)), call.committed)
 	}
 }
 

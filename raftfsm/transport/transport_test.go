@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"errors"
 	"testing"
 	"time"
 
@@ -62,16 +61,6 @@ func TestHeartbeatsTakeNoShortcut(t *testing.T) {
 	}
 	if shortcut {
 		t.Error("a heartbeat was handled beside raft's main goroutine")
-	}
-}
-
-// hashicorp/raft#612 is not fixed in v1.7.3. If a follower refuses an append, pipelineReplicate may
-// send once more while nobody reads the responses, and then waits forever. So raft uses no
-// pipeline.
-func TestReplicationUsesNoPipeline(t *testing.T) {
-	a, _ := testTransports(t, time.Second)
-	if _, err := a.AppendEntriesPipeline("b", "b:1"); !errors.Is(err, raft.ErrPipelineReplicationNotSupported) {
-		t.Errorf("opened a pipeline: %v", err)
 	}
 }
 
