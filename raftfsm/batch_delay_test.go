@@ -27,13 +27,15 @@ func runBatchLoad(t *testing.T, senders int, send func(ctx context.Context, prop
 	var ended time.Time
 	var proposer, clients sync.WaitGroup
 	proposer.Go(func() {
-		p.run(running, func(b *batch) {
+		p.run(running, noDistance, func(b *batch) func() {
 			if !ended.IsZero() {
 				delay += time.Since(ended)
 			}
 			sizes = append(sizes, b.commands)
-			time.Sleep(entryTime)
-			ended = time.Now()
+			return func() {
+				time.Sleep(entryTime)
+				ended = time.Now()
+			}
 		})
 	})
 	loaded, end := context.WithTimeout(t.Context(), time.Second)

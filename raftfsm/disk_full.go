@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"context"
 	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -43,8 +44,8 @@ type fullDiskHandler struct {
 	leader             *leaderState
 	commitGuard        *commitGuard
 
-	// entryRejected is signalled when a full disk has rejected the in-flight log entry, so that the
-	// proposer stops waiting for it.
+	mu sync.Mutex
+	// entryRejected is closed and replaced when a full disk has rejected a log entry.
 	entryRejected chan struct{}
 }
 
@@ -104,10 +105,10 @@ func (dw *fullDiskHandler) stepDownOnRejectedWrite(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		select {
-		case dw.entryRejected <- struct{}{}:
-		default:
-		}
+		dw.mu.Lock()
+		close(dw.entryRejected)
+		dw.entryRejected = make(chan struct{})
+		dw.mu.Unlock()
 		dw.stepDown(ctx)
 		dw.compactUntilEntryWritten(ctx)
 	}
@@ -146,6 +147,10 @@ func (dw *fullDiskHandler) compactUntilEntryWritten(ctx context.Context) {
 	}
 }
 
-// entryRejections returns a channel that is signalled when the disk has rejected the in-flight
-// entry, so that the proposer can stop waiting.
-func (dw *fullDiskHandler) entryRejections() <-chan struct{} { return dw.entryRejected }
+// nextRejection returns a channel that is closed when the disk next rejects an entry. The proposer
+// then stops waiting for all entries in flight.
+func (dw *fullDiskHandler) nextRejection() <-chan struct{} {
+	dw.mu.Lock()
+	defer dw.mu.Unlock()
+	return dw.entryRejected
+}

@@ -51,6 +51,10 @@ type peerLink struct {
 	saturatedAt time.Time
 	// failed is true if the last ping has failed.
 	failed bool
+	// missedRequest is true if another request has failed since the last response to a ping.
+	missedRequest bool
+	// fastest caches meter.Fastest.
+	fastest time.Duration
 }
 
 // linkMonitor measures the links to the other members.
@@ -136,7 +140,7 @@ func (lm *linkMonitor) ping(ctx context.Context, conn *peernet.Link, to raft.Ser
 	request := lm.peers.termRequest(string(to.ID))
 	request.GetTerm().Ping = &peerpb.PingRequest{CampaignTerm: lm.successor.Load().termFor(to.ID)}
 	lm.mu.Lock()
-	fastest, connects := link.meter.Fastest(), link.failed
+	fastest, connects := link.fastest, link.failed
 	timeout := basePingTimeout + connectRoundTrips*link.meter.RoundTrip()
 	lm.mu.Unlock()
 	if fastest == 0 {
@@ -166,6 +170,8 @@ func (lm *linkMonitor) ping(ctx context.Context, conn *peernet.Link, to raft.Ser
 	}
 	// A large transfer fills the queues of the network, and any leader would cause one.
 	link.meter.RecordResponse(began, now, connects || starved || pong.GetSaturated() || lm.group.mux.Intake().Saturated)
+	link.fastest = link.meter.Fastest()
+	link.missedRequest = false
 	if link.meter.NeedsSamples() {
 		return shortPingInterval
 	}

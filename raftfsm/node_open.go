@@ -55,6 +55,7 @@ func (n *Node) open() error {
 	n.group.trans.SetRPCValidator(n.commitGuard.checkLeaderLog)
 	n.group.trans.TimeoutNowLimit = n.cfg.Timing.Election / 2
 	n.group.trans.RoundTrip = n.links.roundTripTo
+	n.group.trans.FastestRoundTrip = n.links.fastestRoundTripTo
 	n.life.wg.Go(n.disconnectOnFailure)
 	// Buffer the channel, because raft blocks while it sends a leadership change.
 	notify := make(chan bool, 64)
@@ -72,7 +73,8 @@ func (n *Node) open() error {
 func (n *Node) startLoops(notify <-chan bool) {
 	ctx, raftCallers, others := n.life.ctx, &n.life.raftCallers, &n.life.wg
 	raftCallers.Go(func() { n.runLeadership(ctx, notify) })
-	raftCallers.Go(func() { n.proposer.run(ctx, n.commitBatch) })
+	raftCallers.Go(func() { n.proposer.run(ctx, n.links.quorumRoundTrip, n.submitBatch) })
+	others.Go(func() { n.group.announceCommits(ctx) })
 	others.Go(func() { n.members.publishOwnRecord(ctx) })
 	others.Go(func() { n.catchUp.run(ctx) })
 	others.Go(func() { n.retention.run(ctx) })

@@ -59,9 +59,10 @@ func (n *Node) wireStateComponents() {
 	}
 	n.readIndex = &readIndex{
 		id: cfg.MemberID, timing: timing, applied: applied, life: n.life, self: n.self, group: n.group,
-		peers: n.peers, leader: n.leader, commitGuard: n.commitGuard,
-		leaderLink: peernet.Link{Client: n.peers.client},
+		peers: n.peers, links: n.links, leader: n.leader, commitGuard: n.commitGuard,
 	}
+	n.readIndex.leaderRounds = newReadIndexBatcher(n.readIndex.runLeaderRound, n.links.quorumRoundTrip)
+	n.readIndex.followerRounds = newReadIndexBatcher(n.readIndex.runFollowerRound, n.readIndex.followerRoundTrip)
 	n.catchUp = &catchUpTracker{
 		id: cfg.MemberID, applied: applied, group: n.group, peers: n.peers, leader: n.leader,
 	}
@@ -104,8 +105,7 @@ func (n *Node) wireLeadership(opened time.Time) {
 		dataDir: cfg.DataDir, log: n.log, applied: applied, checkpoints: n.fsm.Checkpoints,
 		store: n.storage.store, disk: n.storage.disk, transferWatchdog: n.transferWatchdog,
 		transferLeadership: n.TransferLeadership, life: n.life, group: n.group, peers: n.peers, leader: n.leader,
-		entryRejected: make(chan struct{}, 1),
-		commitGuard:   n.commitGuard,
+		commitGuard: n.commitGuard, entryRejected: make(chan struct{}),
 	}
 }
 

@@ -57,7 +57,7 @@ func (n *Node) handlePeerRequest(ctx context.Context, request *peerpb.Request) *
 	case *peerpb.Request_Transfer:
 		return &peerpb.Response{Transfer: n.handleTransfer(ctx, r.Transfer)}
 	case *peerpb.Request_Barrier:
-		return n.readIndex.serveFollower(ctx)
+		return n.readIndex.serveFollower(ctx, r.Barrier)
 	case *peerpb.Request_Hashes:
 		return n.hashes.hashesResponse()
 	case *peerpb.Request_Join:

@@ -38,14 +38,15 @@ type batch struct {
 	largeCommandBytes int64
 	// done is closed when the batch is applied or has failed. All requests in the batch wait on it.
 	done chan struct{}
-	// stages, outcome and err are set before done is closed.
+	// stages, latency, outcome and err are set before done is closed.
 	stages  writeStages
+	latency time.Duration
 	outcome machine.Outcome
 	err     error
 }
 
-// proposer combines the commands of concurrent requests in one entry (group commit). Only one entry
-// is in progress at a time, and the next batch grows meanwhile. An idle member adds no delay.
+// proposer combines the commands of concurrent requests in one entry (group commit). A batch grows
+// until it is its turn, see proposer.run. An idle member adds no delay.
 type proposer struct {
 	// mu guards the fields from queue to closed, and delay.targetCommands.
 	mu    sync.Mutex
@@ -132,33 +133,6 @@ func (p *proposer) popBatch() *batch {
 	return b
 }
 
-// run passes batches to commit until ctx is done, and then fails the batches that are still queued.
-func (p *proposer) run(ctx context.Context, commit func(*batch)) {
-	for ctx.Err() == nil {
-		b := p.popBatch()
-		if b == nil {
-			select {
-			case <-p.wake:
-			case <-ctx.Done():
-			}
-			continue
-		}
-		began := time.Now()
-		b.stages.submittedAt = began
-		commit(b)
-		took := time.Since(began)
-		close(b.done)
-		p.delayBatch(ctx, b.commands, took)
-	}
-	p.mu.Lock()
-	p.closed = true
-	p.mu.Unlock()
-	for b := p.popBatch(); b != nil; b = p.popBatch() {
-		b.err = metasrv.ErrNotReady.With("this member is stopping")
-		close(b.done)
-	}
-}
-
 // Propose replicates and applies a command, and returns its result. If ctx carries a trace span,
 // each stage of the write is recorded as a child span.
 func (n *Node) Propose(ctx context.Context, proposal state.Proposal) (state.Result, error) {
@@ -212,19 +186,20 @@ func (n *Node) checkCheckpointBacklog(proposal state.Proposal) error {
 		"%d MB of changes are waiting to be written to state.db. Try again later", n.cfg.MemberID, n.fsm.Checkpoints.OverloadThresholdBytes()>>20)
 }
 
-// commitBatch writes a batch to the log as one entry, and waits until the entry is executed.
-func (n *Node) commitBatch(b *batch) {
+// submitBatch passes a batch to raft as one entry. It is the submitFunc of the proposer.
+func (n *Node) submitBatch(b *batch) (await func()) {
 	l, ok := n.Leadership()
 	if !ok {
-		b.err = metasrv.ErrNotLeader.With("member %s is not the metasrv leader", n.cfg.MemberID)
-		return
+		return func() { b.err = metasrv.ErrNotLeader.With("member %s is not the metasrv leader", n.cfg.MemberID) }
 	}
-	select {
-	case <-n.fullDisk.entryRejections(): // discard a stale signal for an earlier entry
-	default:
-	}
+	rejected := n.fullDisk.nextRejection()
 	future := n.group.raft.Apply(state.FinishEntry(b.entry, n.fsm.Applied.Position().Version, l.Term, l.Now()), enqueueTimeout)
-	err := n.awaitEntry(future)
+	return func() { n.awaitBatch(b, future, rejected) }
+}
+
+// awaitBatch waits until the entry of b is executed, and stores the outcome in b.
+func (n *Node) awaitBatch(b *batch, future raft.ApplyFuture, rejected <-chan struct{}) {
+	err := n.awaitEntry(future, rejected)
 	n.transferWatchdog.recordProposalResult(err, time.Now())
 	if err != nil {
 		b.err = translateRaftError(err)
@@ -239,19 +214,17 @@ func (n *Node) commitBatch(b *batch) {
 	default:
 		b.outcome = result.Outcome
 		b.stages.entry = result.Times
-		if w := n.storage.latestWrite(); w != nil && w.First <= result.Times.Index && result.Times.Index <= w.Last {
-			b.stages.write = *w
-		}
+		b.stages.write = n.storage.writeOf(result.Times.Index)
 	}
 }
 
-// awaitEntry waits until the entry of future is applied. It returns early if the disk is full or
+// awaitEntry waits until the entry of future is applied. It returns early if rejected is closed or
 // raft has stopped.
-func (n *Node) awaitEntry(future raft.Future) error {
+func (n *Node) awaitEntry(future raft.Future, rejected <-chan struct{}) error {
 	select {
 	case err := <-n.life.futureResultChan(future):
 		return err
-	case <-n.fullDisk.entryRejections():
+	case <-rejected:
 		return errLocalWriteFailed(n.storage.disk)
 	case <-n.life.raftDown.Done():
 		return n.life.raftDown.Err()

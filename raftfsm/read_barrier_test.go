@@ -140,14 +140,16 @@ type gate struct {
 // release lets them arrive.
 func hold(n *Node) (asked <-chan struct{}, release func()) {
 	g := &gate{held: make(chan struct{}), asked: make(chan struct{}, 64)}
-	n.readIndex.leaderLink.Close()
-	n.readIndex.leaderLink.Client = peernet.NewClient(func(ctx context.Context, addr string) (net.Conn, error) {
+	client := peernet.NewClient(func(ctx context.Context, addr string) (net.Conn, error) {
 		conn, err := n.group.mux.DialPeer(ctx, addr)
 		if err != nil {
 			return nil, err
 		}
 		return &gatedConn{Conn: conn, gate: g}, nil
 	}, n.cfg.Timing.PeerTimeout)
+	n.readIndex.followerRounds.closeIdleLinks()
+	_, leader := n.group.raft.LeaderWithID()
+	n.readIndex.followerRounds.idle = []memberLinks{{leader: &peernet.Link{Client: client}}}
 	return g.asked, func() { close(g.held) }
 }
 
@@ -276,14 +278,14 @@ func TestReadBarrierWaitsForTheTakeOver(t *testing.T) {
 // of a member that still follows it.
 func TestDeposedLeaderServesNoBarrier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3, withoutRefresh, func(c *cluster) { c.timing.PeerTimeout = 300 * time.Millisecond })
+		c := newCluster(t, 5, withoutRefresh, func(c *cluster) { c.timing.PeerTimeout = 300 * time.Millisecond })
 		c.calm()
 		at, leader := c.leader()
 		l, _ := leader.Leadership()
 		n := c.followers()[0]
-		terms := map[string]uint64{}
+		terms := map[string]uint64{n.cfg.RaftAddr: l.Term}
 		for i, s := range c.servers {
-			if i != at {
+			if i != at && c.nodes[i] != n {
 				terms[s.RaftAddr] = l.Term + 1 // as after an election of which the leader has not heard
 			}
 		}

@@ -2,16 +2,15 @@ package raftfsm
 
 import (
 	"context"
-	"sync"
+	"slices"
+	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/metasrv/metasrv"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
-	"github.com/metasrv/metasrv/raftfsm/internal/clock"
 	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
 	"github.com/metasrv/metasrv/raftfsm/machine"
-	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
 
 // readIndex implements linearizable reads with raft's ReadIndex protocol. The metasrv leader reads
@@ -25,16 +24,14 @@ type readIndex struct {
 	self        *localMember
 	group       *raftGroup
 	peers       *peerClient
+	links       *linkMonitor
 	leader      *leaderState
 	commitGuard *commitGuard
 
-	// leaderRounds batches the leader's quorum checks. voterLinks holds the connections for them.
-	leaderRounds readIndexBatcher
-	voterLinks   voterLinks
-	// followerRounds batches a follower's read index requests. leaderLink is the connection for
-	// them.
-	followerRounds readIndexBatcher
-	leaderLink     peernet.Link
+	// leaderRounds batches the leader's quorum checks.
+	leaderRounds *readIndexBatcher
+	// followerRounds batches a follower's read index requests.
+	followerRounds *readIndexBatcher
 	freshness      freshnessTracker
 }
 
@@ -44,14 +41,14 @@ func (ri *readIndex) barrier(ctx context.Context) error {
 	if ri.leader.isLeader() || ri.group.raft.State() == raft.Leader {
 		return ri.leaderBarrier(ctx)
 	}
-	return ri.awaitRound(ctx, ri.followerRounds.joinNextRound(ri.runFollowerRound))
+	return ri.awaitRound(ctx, ri.followerRounds.joinNextRound())
 }
 
 func (ri *readIndex) leaderBarrier(ctx context.Context) error {
 	if err := ri.leader.awaitLeadership(ctx); err != nil {
 		return err
 	}
-	return ri.awaitRound(ctx, ri.leaderRounds.joinNextRound(ri.runLeaderRound))
+	return ri.awaitRound(ctx, ri.leaderRounds.joinNextRound())
 }
 
 // awaitRound waits until r has completed and its read index is applied.
@@ -71,71 +68,6 @@ func (ri *readIndex) awaitRound(ctx context.Context, r *readIndexRound) error {
 	return nil
 }
 
-// readIndexRound is one read index request, shared by all readers that were waiting when it
-// started.
-type readIndexRound struct {
-	done chan struct{}
-	// The other fields may be read once done is closed.
-	began clock.Instant
-	index uint64
-	err   error
-}
-
-// readIndexBatcher runs one readIndexRound at a time. Callers that arrive during a round share the
-// next round.
-type readIndexBatcher struct {
-	mu      sync.Mutex
-	running bool
-	next    *readIndexRound
-	// closed is set by close. No new rounds are accepted afterwards.
-	closed bool
-	wg     sync.WaitGroup
-}
-
-// joinNextRound returns the next round that has not started yet, and schedules it if necessary.
-func (rs *readIndexBatcher) joinNextRound(exchange func(*readIndexRound)) *readIndexRound {
-	rs.mu.Lock()
-	defer rs.mu.Unlock()
-	if rs.closed {
-		r := &readIndexRound{done: make(chan struct{}), err: metasrv.ErrNotReady.With("this member is stopping")}
-		close(r.done)
-		return r
-	}
-	if rs.next == nil {
-		rs.next = &readIndexRound{done: make(chan struct{})}
-	}
-	r := rs.next
-	if !rs.running {
-		rs.running = true
-		rs.wg.Go(func() { rs.run(exchange) })
-	}
-	return r
-}
-
-// close rejects new rounds and waits for the pending ones to finish.
-func (rs *readIndexBatcher) close() {
-	rs.mu.Lock()
-	rs.closed = true
-	rs.mu.Unlock()
-	rs.wg.Wait()
-}
-
-func (rs *readIndexBatcher) run(exchange func(*readIndexRound)) {
-	for {
-		rs.mu.Lock()
-		r := rs.next
-		rs.next = nil
-		rs.running = r != nil
-		rs.mu.Unlock()
-		if r == nil {
-			return
-		}
-		r.began = clock.Now()
-		exchange(r)
-		close(r.done)
-	}
-}
-
 // runLeaderRound determines the read index for r on the metasrv leader: it reads the commit index,
 // and then confirms the leadership. Entries committed in between may be left out, because they were
 // not acknowledged when the reads began.
@@ -146,7 +78,7 @@ func (ri *readIndex) runLeaderRound(r *readIndexRound) {
 		return
 	}
 	r.index = ri.group.commitIndex()
-	if r.err = ri.confirmLeadership(ri.life.ctx, l.Term); r.err == nil {
+	if r.err = ri.confirmLeadership(ri.life.ctx, r.links, l.Term); r.err == nil {
 		ri.recordFreshnessIfApplied(r)
 	}
 }
@@ -166,7 +98,7 @@ func (ri *readIndex) runFollowerRound(r *readIndexRound) {
 		r.err = metasrv.ErrNotReady.With("member %s is taking over as metasrv leader", ri.id)
 		return
 	}
-	response, err := ri.leaderLink.Call(ri.life.ctx, string(addr), ri.timing.PeerTimeout, ri.barrierRequest(string(id)))
+	response, err := r.links.to(ri.peers.client, id).Call(ri.life.ctx, string(addr), ri.timing.PeerTimeout, ri.barrierRequest(string(id)))
 	if err != nil {
 		r.err = metasrv.ErrNotReady.With("member %s can't check that its state is current, because the metasrv leader %s did not confirm it: %v",
 			ri.id, id, err)
@@ -174,6 +106,13 @@ func (ri *readIndex) runFollowerRound(r *readIndexRound) {
 	}
 	r.index = response.GetBarrier().GetIndex()
 	ri.recordFreshnessIfApplied(r)
+}
+
+// followerRoundTrip estimates the network's share of a follower's round. The metasrv leader may
+// have to ask a majority, which is about as far from it as from this member.
+func (ri *readIndex) followerRoundTrip() time.Duration {
+	_, leader := ri.group.raft.LeaderWithID()
+	return max(ri.links.fastestRoundTripTo(leader), ri.links.quorumRoundTrip())
 }
 
 // recordFreshnessIfApplied records that the state was up to date when r began, if r's read index is
@@ -188,13 +127,16 @@ func (ri *readIndex) recordFreshnessIfApplied(r *readIndexRound) {
 // serveFollower handles a follower's read index request. A newly elected leader first waits for the
 // first entry of its term, because its commit index may be stale until then. The timeout is shorter
 // than the follower's, so that the follower receives the reason for a failure.
-func (ri *readIndex) serveFollower(ctx context.Context) *peerpb.Response {
+func (ri *readIndex) serveFollower(ctx context.Context, request *peerpb.BarrierRequest) *peerpb.Response {
 	ctx, cancel := context.WithTimeout(ctx, ri.timing.PeerTimeout*3/4)
 	defer cancel()
 	if err := ri.leader.awaitLeadership(ctx); err != nil {
 		return &peerpb.Response{Error: err.Error()}
 	}
-	r := ri.leaderRounds.joinNextRound(ri.runLeaderRound)
+	if index, confirmed := ri.confirmWithRequester(request); confirmed {
+		return &peerpb.Response{Barrier: &peerpb.BarrierResponse{Index: index}}
+	}
+	r := ri.leaderRounds.joinNextRound()
 	select {
 	case <-r.done:
 	case <-ctx.Done():
@@ -206,14 +148,27 @@ func (ri *readIndex) serveFollower(ctx context.Context) *peerpb.Response {
 	return &peerpb.Response{Barrier: &peerpb.BarrierResponse{Index: r.index}}
 }
 
+// confirmWithRequester returns the read index for a follower that is a majority together with this
+// leader. Neither was in a newer term when the follower's reads began, so no newer leader existed.
+// That says nothing about later reads, so the result must not be shared with them.
+func (ri *readIndex) confirmWithRequester(request *peerpb.BarrierRequest) (index uint64, confirmed bool) {
+	l, leads := ri.leader.current()
+	if !leads || request.GetTerm() == 0 || request.GetTerm() > l.Term {
+		return 0, false
+	}
+	index = ri.group.commitIndex()
+	others, need := otherVotersForQuorum(ri.group.voters(), ri.id)
+	votes := slices.ContainsFunc(others, func(s raft.Server) bool { return string(s.ID) == request.GetMemberId() })
+	return index, votes && need == 1 && ri.checkOwnTerm(l.Term) == nil
+}
+
 func (ri *readIndex) barrierRequest(to string) *peerpb.Request {
-	return ri.self.withRecipient(to, &peerpb.Request{Request: &peerpb.Request_Barrier{Barrier: &peerpb.BarrierRequest{}}})
+	barrier := &peerpb.BarrierRequest{MemberId: ri.id, Term: ri.group.raft.CurrentTerm()}
+	return ri.self.withRecipient(to, &peerpb.Request{Request: &peerpb.Request_Barrier{Barrier: barrier}})
 }
 
 // close waits for the rounds in progress, and closes the connections.
 func (ri *readIndex) close() {
 	ri.leaderRounds.close()
 	ri.followerRounds.close()
-	ri.voterLinks.close()
-	ri.leaderLink.Close()
 }

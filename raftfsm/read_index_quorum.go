@@ -2,41 +2,39 @@ package raftfsm
 
 import (
 	"context"
-	"slices"
+	"errors"
+	"os"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
 
-// fastQuorumCheckTimeout is the timeout of confirmWithFastestVoters, after which the leader falls
-// back to asking all voters.
-const fastQuorumCheckTimeout = 50 * time.Millisecond
-
-// voterLinks are the connections over which a metasrv leader asks the voters for their terms. Only
-// the goroutine of readIndex.leaderRounds uses them.
-type voterLinks struct {
-	links map[raft.ServerID]*peernet.Link
-	// fastestVoters lists the voters that formed the quorum in the last confirmWithAllVoters,
-	// fastest first. Later checks try only these voters, to save messages.
-	fastestVoters []raft.ServerID
-}
+// nearestVotersTimeout is the timeout of confirmWithNearestVoters, beyond the round trips that a
+// new connection needs. The leader then asks all voters.
+const nearestVotersTimeout = 50 * time.Millisecond
 
 // confirmLeadership returns nil if a quorum of voters has not advanced beyond the given term. That
 // proves that no newer leader existed at the time of the call. raft.VerifyLeader is not sufficient,
-// because it also counts responses to earlier messages. Only the goroutine of
-// readIndex.leaderRounds may call confirmLeadership.
-func (ri *readIndex) confirmLeadership(ctx context.Context, term uint64) error {
+// because it also counts responses to earlier messages.
+func (ri *readIndex) confirmLeadership(ctx context.Context, links memberLinks, term uint64) error {
+	if err := ri.checkOwnTerm(term); err != nil {
+		return err
+	}
+	if ri.confirmWithNearestVoters(ctx, links, term) {
+		return nil
+	}
+	others, need := otherVotersForQuorum(ri.group.voters(), ri.id)
+	return ri.confirmWithAllVoters(ctx, others, need, term)
+}
+
+// checkOwnTerm returns an error unless this member still leads in term.
+func (ri *readIndex) checkOwnTerm(term uint64) error {
 	if ri.group.raft.State() != raft.Leader || ri.group.raft.CurrentTerm() != term {
 		return metasrv.ErrNotLeader.With("member %s is no longer the metasrv leader of term %d", ri.id, term)
 	}
-	others, need := otherVotersForQuorum(ri.group.voters(), ri.id)
-	if need == 0 || ri.confirmWithFastestVoters(ctx, others, need, term) {
-		return nil
-	}
-	return ri.confirmWithAllVoters(ctx, others, need, term)
+	return nil
 }
 
 // otherVotersForQuorum returns the voters except self, and how many of them are needed for a
@@ -53,15 +51,18 @@ func otherVotersForQuorum(voters []raft.Server, self string) (others []raft.Serv
 	return others, need
 }
 
-// confirmWithFastestVoters tries to confirm the leadership with a minimal quorum of the fastest
-// voters, over persistent connections. It returns false if any of them is slow, down or in a newer
-// term.
-func (ri *readIndex) confirmWithFastestVoters(ctx context.Context, voters []raft.Server, need int, term uint64) bool {
-	asked := ri.sortFastestFirst(voters)[:need]
-	deadline := time.Now().Add(min(fastQuorumCheckTimeout, ri.timing.PeerTimeout))
+// confirmWithNearestVoters tries to confirm the leadership with a minimal quorum, which saves
+// messages. It returns false if any of its voters is slow, down or in a newer term.
+func (ri *readIndex) confirmWithNearestVoters(ctx context.Context, links memberLinks, term uint64) bool {
+	asked, roundTrip, found := ri.links.nearestQuorum()
+	if !found {
+		return false
+	}
+	deadline := time.Now().Add(min(nearestVotersTimeout+connectRoundTrips*roundTrip, ri.timing.PeerTimeout))
 	sent := 0
 	for _, v := range asked {
-		if ri.voterLinks.link(ri.peers.client, v.ID).Send(ctx, string(v.Address), deadline, ri.peers.termRequest(string(v.ID))) != nil {
+		if links.to(ri.peers.client, v.ID).Send(ctx, string(v.Address), deadline, ri.peers.termRequest(string(v.ID))) != nil {
+			ri.links.recordMissedRequest(v.ID)
 			break
 		}
 		sent++
@@ -70,71 +71,40 @@ func (ri *readIndex) confirmWithFastestVoters(ctx context.Context, voters []raft
 	// them for its own.
 	agreed := 0
 	for _, v := range asked[:sent] {
-		response, err := ri.voterLinks.link(ri.peers.client, v.ID).Receive()
-		if err == nil && response.GetTerm().GetTerm() > 0 && response.GetTerm().GetTerm() <= term {
+		response, err := links.to(ri.peers.client, v.ID).Receive()
+		switch {
+		case errors.Is(err, os.ErrDeadlineExceeded):
+			ri.links.recordMissedRequest(v.ID)
+		case err == nil && response.GetTerm().GetTerm() > 0 && response.GetTerm().GetTerm() <= term:
 			agreed++
 		}
 	}
-	return agreed == need
-}
-
-// sortFastestFirst sorts voters in place by their response order in the last full quorum check, and
-// returns them.
-func (ri *readIndex) sortFastestFirst(voters []raft.Server) []raft.Server {
-	rank := func(s raft.Server) int {
-		if i := slices.Index(ri.voterLinks.fastestVoters, s.ID); i >= 0 {
-			return i
-		}
-		return len(ri.voterLinks.fastestVoters)
-	}
-	slices.SortStableFunc(voters, func(a, b raft.Server) int { return rank(a) - rank(b) })
-	return voters
+	return agreed == len(asked)
 }
 
 // confirmWithAllVoters queries all the given voters concurrently, and succeeds once the needed
 // number of them has confirmed term.
 func (ri *readIndex) confirmWithAllVoters(ctx context.Context, voters []raft.Server, need int, term uint64) error {
+	if need == 0 {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, ri.timing.PeerTimeout)
 	defer cancel()
-	type result struct {
-		id   raft.ServerID
-		term uint64
-	}
-	responses := make(chan result, len(voters))
+	terms := make(chan uint64, len(voters))
 	for _, v := range voters {
-		ri.leaderRounds.wg.Go(func() { responses <- result{v.ID, ri.peers.fetchTerm(ctx, v)} })
+		ri.leaderRounds.wg.Go(func() { terms <- ri.peers.fetchTerm(ctx, v) })
 	}
-	var order []raft.ServerID
 	agreed := 0
 	for range voters {
-		switch a := <-responses; {
-		case a.term == 0: // no response
-		case a.term > term:
-			return metasrv.ErrNotLeader.With("member %s was the metasrv leader of term %d, but it is now term %d", ri.id, term, a.term)
+		switch other := <-terms; {
+		case other == 0: // no response
+		case other > term:
+			return metasrv.ErrNotLeader.With("member %s was the metasrv leader of term %d, but it is now term %d", ri.id, term, other)
 		default:
-			order = append(order, a.id)
 			if agreed++; agreed >= need {
-				ri.voterLinks.fastestVoters = order
 				return nil
 			}
 		}
 	}
 	return metasrv.ErrNotReady.With("member %s can't reach a majority of the members", ri.id)
-}
-
-func (v *voterLinks) link(client *peernet.Client, id raft.ServerID) *peernet.Link {
-	if v.links == nil {
-		v.links = make(map[raft.ServerID]*peernet.Link)
-	}
-	if v.links[id] == nil {
-		v.links[id] = &peernet.Link{Client: client}
-	}
-	return v.links[id]
-}
-
-func (v *voterLinks) close() {
-	for _, l := range v.links {
-		l.Close()
-	}
-	v.links = nil
 }

@@ -20,7 +20,7 @@ import (
 // terms. An address without a term doesn't respond.
 func fakeTermResponses(n *Node, terms map[string]uint64) {
 	n.readIndex.leaderRounds.wg.Wait() // members that the last leadership check did not wait for are still being asked
-	n.readIndex.voterLinks.close()
+	n.readIndex.leaderRounds.closeIdleLinks()
 	n.peers.client.Close()
 	n.peers.client = peernet.NewClient(func(_ context.Context, addr string) (net.Conn, error) {
 		term, responses := terms[addr]
@@ -125,8 +125,9 @@ func TestBarrierSeesAcknowledgedWrites(t *testing.T) {
 	})
 }
 
+func noDistance() time.Duration { return 0 }
+
 func TestRoundsAreShared(t *testing.T) {
-	var rs readIndexBatcher
 	begun, release := make(chan struct{}), make(chan struct{})
 	proofs := 0
 	prove := func(*readIndexRound) {
@@ -134,9 +135,10 @@ func TestRoundsAreShared(t *testing.T) {
 		begun <- struct{}{}
 		<-release
 	}
-	first := rs.joinNextRound(prove)
+	rs := newReadIndexBatcher(prove, noDistance)
+	first := rs.joinNextRound()
 	<-begun
-	second, third := rs.joinNextRound(prove), rs.joinNextRound(prove)
+	second, third := rs.joinNextRound(), rs.joinNextRound()
 	if second == first || second != third {
 		t.Error("a request that came after the round had begun must wait for the next, with all that do")
 	}
@@ -153,17 +155,17 @@ func TestRoundsAreShared(t *testing.T) {
 // A member that closes waits for the rounds that have begun, even if callers keep asking for more.
 func TestRoundsEndWhileCallersCome(t *testing.T) {
 	for began := time.Now(); time.Since(began) < time.Second; {
-		var rs readIndexBatcher
+		rs := newReadIndexBatcher(func(*readIndexRound) {}, noDistance)
 		var callers sync.WaitGroup
 		var ended atomic.Bool
 		for range 4 {
 			callers.Go(func() {
 				for !ended.Load() {
-					<-rs.joinNextRound(func(*readIndexRound) {}).done
+					<-rs.joinNextRound().done
 				}
 			})
 		}
-		<-rs.joinNextRound(func(*readIndexRound) {}).done
+		<-rs.joinNextRound().done
 		rs.close()
 		ended.Store(true)
 		callers.Wait()
@@ -215,5 +217,54 @@ func TestLeaderTimeContinues(t *testing.T) {
 		if l.Now() < before {
 			t.Errorf("leader time went back from %d to %d", before, l.Now())
 		}
+	})
+}
+
+// A follower's own term may complete the majority for its read, but only if it votes, and only if
+// that term is not newer than the leader's.
+func TestRequesterCountsForItsOwnRead(t *testing.T) {
+	for _, size := range []int{3, 5} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t, size, withoutRefresh)
+			at, leader := c.leader()
+			l, _ := leader.Leadership()
+			voter := c.servers[(at+1)%size].ID
+			fakeTermResponses(leader, nil)
+			for _, test := range []struct {
+				request   *peerpb.BarrierRequest
+				confirmed bool
+			}{
+				{&peerpb.BarrierRequest{MemberId: voter, Term: l.Term}, size == 3},
+				{&peerpb.BarrierRequest{MemberId: voter, Term: l.Term + 1}, false},
+				{&peerpb.BarrierRequest{MemberId: voter}, false},
+				{&peerpb.BarrierRequest{MemberId: "nonvoter", Term: l.Term}, false},
+				{&peerpb.BarrierRequest{MemberId: c.servers[at].ID, Term: l.Term}, false},
+				{&peerpb.BarrierRequest{}, false},
+			} {
+				if response := leader.readIndex.serveFollower(t.Context(), test.request); (response.GetBarrier() != nil) != test.confirmed {
+					t.Errorf("%d members: the response to %v is %v", size, test.request, response)
+				}
+			}
+		})
+	}
+}
+
+func TestOverlappingRoundsAreLimited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var begun atomic.Int32
+		release := make(chan struct{})
+		rs := newReadIndexBatcher(func(*readIndexRound) {
+			begun.Add(1)
+			<-release
+		}, func() time.Duration { return 30 * time.Millisecond })
+		for range 1000 {
+			rs.joinNextRound()
+			time.Sleep(time.Millisecond)
+		}
+		if got := begun.Load(); got != maxRounds {
+			t.Errorf("%d rounds are in progress, want %d", got, maxRounds)
+		}
+		close(release)
+		rs.close()
 	})
 }

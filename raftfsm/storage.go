@@ -30,9 +30,9 @@ type storage struct {
 	file  *memberFile
 	store *logstore.Store
 	fsm   *fsm.FSM
-	// lastWrite is the latest write of entries to the disk.
-	lastWrite atomic.Pointer[logstore.Write]
-	writes    writeLatencyTracker
+	// recentWrites has the writes of the latest entries, by their index modulo its length.
+	recentWrites [maxEntriesInFlight]atomic.Pointer[logstore.Write]
+	writes       writeLatencyTracker
 }
 
 // newStorage returns the storage of a running member. It opens no file yet.
@@ -107,7 +107,9 @@ func (st *storage) openLog() (*logstore.Store, error) {
 
 // recordWrite records the timing of a log write, for traces, metrics and slow disk detection.
 func (st *storage) recordWrite(w logstore.Write) {
-	st.lastWrite.Store(&w)
+	for index := w.First; index <= w.Last; index++ {
+		st.recentWrites[index%maxEntriesInFlight].Store(&w)
+	}
 	st.writes.record(w)
 	if st.cfg.LogSynced != nil {
 		st.cfg.LogSynced(w.Took)
@@ -186,5 +188,10 @@ func (st *storage) close(skipCheckpoint bool) (err error) {
 	return err
 }
 
-// latestWrite returns the latest write of entries to the disk, or nil.
-func (st *storage) latestWrite() *logstore.Write { return st.lastWrite.Load() }
+// writeOf returns the write of the entry at index, or the zero value if it is no longer known.
+func (st *storage) writeOf(index uint64) logstore.Write {
+	if w := st.recentWrites[index%maxEntriesInFlight].Load(); w != nil && w.First <= index && index <= w.Last {
+		return *w
+	}
+	return logstore.Write{}
+}

@@ -21,8 +21,7 @@ type writeStages struct {
 	entry fsm.EntryTimes
 	// submittedAt is when the entry was submitted to raft.
 	submittedAt time.Time
-	// write is the timing of the local disk write. Only the latest write's timing is kept, so it is
-	// zero if another write finished before it was read.
+	// write is the timing of the local disk write.
 	write logstore.Write
 }
 

@@ -11,7 +11,7 @@ var memberFaults = map[string][]mutation.Edit{
 	}},
 	"follower": {{
 		File:     "raftfsm/read_index.go",
-		Original: "return ri.awaitRound(ctx, ri.followerRounds.joinNextRound(ri.runFollowerRound))",
+		Original: "return ri.awaitRound(ctx, ri.followerRounds.joinNextRound())",
 		Mutated:  "return nil",
 	}},
 	"once": {{

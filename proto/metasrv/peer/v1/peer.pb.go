@@ -2321,7 +2321,12 @@ func (x *JoinResponse) GetCommand() string {
 // BarrierRequest asks the metasrv leader for a read index: the raft index that the state must have
 // for a linearizable read.
 type BarrierRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The sender, and its current term, which it has read after its reads began. If the sender and the
+	// metasrv leader are a majority, the leader need not ask another voter. Releases up to 0.4.0 set
+	// neither field.
+	MemberId      string `protobuf:"bytes,1,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	Term          uint64 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2354,6 +2359,20 @@ func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use BarrierRequest.ProtoReflect.Descriptor instead.
 func (*BarrierRequest) Descriptor() ([]byte, []int) {
 	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *BarrierRequest) GetMemberId() string {
+	if x != nil {
+		return x.MemberId
+	}
+	return ""
+}
+
+func (x *BarrierRequest) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
 }
 
 // BarrierResponse is the response to BarrierRequest.
@@ -3562,8 +3581,10 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\x10leader_raft_addr\x18\x04 \x01(\tR\x0eleaderRaftAddr\x12\x1b\n" +
 	"\traft_addr\x18\x05 \x01(\tR\braftAddr\x12\x1b\n" +
 	"\twaits_for\x18\x06 \x01(\tR\bwaitsFor\x12\x18\n" +
-	"\acommand\x18\a \x01(\tR\acommand\"\x10\n" +
-	"\x0eBarrierRequest\"'\n" +
+	"\acommand\x18\a \x01(\tR\acommand\"A\n" +
+	"\x0eBarrierRequest\x12\x1b\n" +
+	"\tmember_id\x18\x01 \x01(\tR\bmemberId\x12\x12\n" +
+	"\x04term\x18\x02 \x01(\x04R\x04term\"'\n" +
 	"\x0fBarrierResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"\x0f\n" +
 	"\rHashesRequest\"Z\n" +
