@@ -11,8 +11,8 @@ import (
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 )
 
-// Reads and writes ask these questions for each batch. The answers use the fastest recent ping,
-// which shows the network alone: a busy processor doesn't lengthen it.
+// Reads and writes call nearestQuorum for each batch. It uses the fastest recent ping, which shows
+// the network alone: a busy processor doesn't lengthen it.
 
 // unresponsive ranks a member after all that respond.
 const unresponsive = time.Duration(math.MaxInt64)

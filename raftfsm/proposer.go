@@ -46,7 +46,7 @@ type batch struct {
 }
 
 // proposer combines the commands of concurrent requests in one entry (group commit). A batch grows
-// until it is its turn, see proposer.run. An idle member adds no delay.
+// until proposer.run submits it. An idle member adds no delay.
 type proposer struct {
 	// mu guards the fields from queue to closed, and delay.targetCommands.
 	mu    sync.Mutex
@@ -192,8 +192,10 @@ func (n *Node) submitBatch(b *batch) (await func()) {
 	if !ok {
 		return func() { b.err = metasrv.ErrNotLeader.With("member %s is not the metasrv leader", n.cfg.MemberID) }
 	}
+	// Raft accepts no entry while it waits for the disk to write an earlier one.
+	timeout := max(enqueueTimeout, n.cfg.Timing.messageTimeout())
 	rejected := n.fullDisk.nextRejection()
-	future := n.group.raft.Apply(state.FinishEntry(b.entry, n.fsm.Applied.Position().Version, l.Term, l.Now()), enqueueTimeout)
+	future := n.group.raft.Apply(state.FinishEntry(b.entry, n.fsm.Applied.Position().Version, l.Term, l.Now()), timeout)
 	return func() { n.awaitBatch(b, future, rejected) }
 }
 

@@ -40,7 +40,7 @@ type entryPipeline struct {
 func (p *proposer) run(ctx context.Context, roundTrip func() time.Duration, submit submitFunc) {
 	pipeline := &entryPipeline{roundTrip: roundTrip, completed: make(chan *batch, maxEntriesInFlight)}
 	for p.awaitCommand(ctx) {
-		interval := pipeline.awaitTurn()
+		interval := pipeline.awaitSlot()
 		if ctx.Err() != nil {
 			break
 		}
@@ -97,9 +97,9 @@ func (b *batch) complete(await func()) {
 	close(b.done)
 }
 
-// awaitTurn waits until another entry may be submitted. It returns the time between that entry and
+// awaitSlot waits until another entry may be submitted. It returns the time between that entry and
 // the next one, or 0 if they must not overlap.
-func (e *entryPipeline) awaitTurn() time.Duration {
+func (e *entryPipeline) awaitSlot() time.Duration {
 	for {
 		for len(e.completed) > 0 {
 			e.remove(<-e.completed)

@@ -67,89 +67,89 @@ func newReadIndexBatcher(exchange func(*readIndexRound), roundTrip func() time.D
 }
 
 // joinNextRound returns the next round that has not started yet, and schedules it if necessary.
-func (rs *readIndexBatcher) joinNextRound() *readIndexRound {
-	rs.mu.Lock()
-	defer rs.mu.Unlock()
-	if rs.closed {
+func (b *readIndexBatcher) joinNextRound() *readIndexRound {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.closed {
 		r := &readIndexRound{done: make(chan struct{}), err: metasrv.ErrNotReady.With("this member is stopping")}
 		close(r.done)
 		return r
 	}
-	if rs.next == nil {
-		rs.next = &readIndexRound{done: make(chan struct{})}
+	if b.next == nil {
+		b.next = &readIndexRound{done: make(chan struct{})}
 	}
-	if !rs.dispatching {
-		rs.dispatching = true
-		rs.wg.Go(rs.dispatch)
+	if !b.dispatching {
+		b.dispatching = true
+		b.wg.Go(b.dispatch)
 	}
-	return rs.next
+	return b.next
 }
 
 // dispatch starts rounds while readers wait.
-func (rs *readIndexBatcher) dispatch() {
+func (b *readIndexBatcher) dispatch() {
 	for {
-		rs.slots <- struct{}{}
-		r := rs.takeNext()
+		b.slots <- struct{}{}
+		r := b.takeNext()
 		if r == nil {
-			<-rs.slots
+			<-b.slots
 			return
 		}
-		roundTrip := rs.roundTrip()
+		roundTrip := b.roundTrip()
 		if roundTrip < mesh.MinPipelinedRoundTrip {
-			rs.run(r)
+			b.run(r)
 			continue
 		}
-		rs.wg.Go(func() { rs.run(r) })
+		b.wg.Go(func() { b.run(r) })
 		time.Sleep(roundTrip / roundsPerRoundTrip)
 	}
 }
 
 // takeNext closes the next round to further readers and returns it. If there is none, it ends the
 // dispatching.
-func (rs *readIndexBatcher) takeNext() *readIndexRound {
-	rs.mu.Lock()
-	defer rs.mu.Unlock()
-	r := rs.next
-	rs.next = nil
-	rs.dispatching = r != nil
+func (b *readIndexBatcher) takeNext() *readIndexRound {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	r := b.next
+	b.next = nil
+	b.dispatching = r != nil
 	if r == nil {
 		return nil
 	}
-	if n := len(rs.idle); n > 0 {
-		r.links = rs.idle[n-1]
-		rs.idle = rs.idle[:n-1]
+	if n := len(b.idle); n > 0 {
+		r.links = b.idle[n-1]
+		b.idle = b.idle[:n-1]
 	} else {
 		r.links = memberLinks{}
 	}
 	return r
 }
 
-func (rs *readIndexBatcher) run(r *readIndexRound) {
+func (b *readIndexBatcher) run(r *readIndexRound) {
 	r.began = clock.Now()
-	rs.exchange(r)
-	rs.mu.Lock()
-	rs.idle = append(rs.idle, r.links)
-	rs.mu.Unlock()
-	<-rs.slots
+	b.exchange(r)
+	b.mu.Lock()
+	b.idle = append(b.idle, r.links)
+	b.mu.Unlock()
+	<-b.slots
 	close(r.done)
 }
 
 // close rejects new rounds, waits for the pending ones, and closes the connections.
-func (rs *readIndexBatcher) close() {
-	rs.mu.Lock()
-	rs.closed = true
-	rs.mu.Unlock()
-	rs.wg.Wait()
-	rs.closeIdleLinks()
+func (b *readIndexBatcher) close() {
+	b.mu.Lock()
+	b.closed = true
+	b.mu.Unlock()
+	b.wg.Wait()
+	b.closeIdleLinks()
 }
 
-func (rs *readIndexBatcher) closeIdleLinks() {
-	rs.mu.Lock()
-	defer rs.mu.Unlock()
-	for _, links := range rs.idle {
+func (b *readIndexBatcher) closeIdleLinks() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, links := range b.idle {
 		for _, link := range links {
 			link.Close()
 		}
 	}
-	rs.idle = nil
+	b.idle = nil
 }

@@ -268,3 +268,28 @@ func TestOverlappingRoundsAreLimited(t *testing.T) {
 		rs.close()
 	})
 }
+
+// Both halves of that majority use raft's current term, which changes before the member has noticed
+// the end of a leadership.
+func TestRequesterAndLeaderUseTheirCurrentTerms(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, withoutRefresh)
+		at, old := c.leader()
+		l, _ := old.Leadership()
+		follower := c.nodes[(at+1)%3]
+		early := follower.readIndex.barrierRequest(old.cfg.MemberID).GetBarrier()
+		if _, err := old.TransferLeadership(within(t, time.Minute), c.servers[(at+2)%3].ID); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		late := follower.readIndex.barrierRequest(old.cfg.MemberID).GetBarrier()
+		if early.GetTerm() != l.Term || late.GetTerm() <= l.Term {
+			t.Errorf("the follower sent the terms %d and %d, before and after the end of term %d", early.GetTerm(), late.GetTerm(), l.Term)
+		}
+		old.leader.term.Store(&l)
+		defer old.leader.term.Store(nil)
+		if _, confirmed := old.readIndex.confirmWithRequester(early); confirmed {
+			t.Error("a deposed leader has confirmed a read")
+		}
+	})
+}

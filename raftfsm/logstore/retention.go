@@ -20,8 +20,8 @@ type Retention struct {
 // DefaultRetention returns the retention for states of up to a gigabyte.
 func DefaultRetention() Retention { return RetainEntries(100_000) }
 
-// MinEntries is the lowest sensible argument for RetainEntries, because this many entries can be in
-// flight to followers.
+// MinEntries is the lowest sensible argument for RetainEntries, because a healthy follower may lag
+// by this many entries.
 const MinEntries = minTrailingEntries
 
 // RetainEntries returns a Retention that keeps n entries. Its Interval shrinks with n, so that the
@@ -40,6 +40,6 @@ func (r Retention) ForSize(entryBytes uint64) (trailing, threshold uint64) {
 
 const (
 	// minTrailingEntries is the minimum number of entries kept regardless of their size, because
-	// they can be in flight to followers.
+	// a healthy follower may still need them.
 	minTrailingEntries = 256
 )

@@ -184,7 +184,7 @@ func (p *pipe) read(b []byte) (int, error) {
 		if len(p.chunks) > 0 && !p.link.held {
 			head := &p.chunks[0]
 			if !head.arrival.After(now) {
-				return p.readChunk(head, b)
+				return p.readArrived(b, now)
 			}
 			if next.IsZero() || head.arrival.Before(next) {
 				next = head.arrival
@@ -192,6 +192,17 @@ func (p *pipe) read(b []byte) (int, error) {
 		}
 		p.wait(next, now)
 	}
+}
+
+// readArrived reads all chunks that have arrived and fit into b, as a read of TCP does.
+func (p *pipe) readArrived(b []byte, now time.Time) (int, error) {
+	n, err := p.readChunk(&p.chunks[0], b)
+	for err == nil && n < len(b) && len(p.chunks) > 0 && p.chunks[0].data != nil && !p.chunks[0].arrival.After(now) {
+		var more int
+		more, err = p.readChunk(&p.chunks[0], b[n:])
+		n += more
+	}
+	return n, err
 }
 
 // readChunk copies data from the first chunk to b.

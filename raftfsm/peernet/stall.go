@@ -204,6 +204,8 @@ func (c *serverConn) Close() error {
 func (c *serverConn) Write(p []byte) (int, error) {
 	c.inRequest = false
 	c.intake.handled(c)
+	// Until its next read, raft is busy with the pipelined requests that it has buffered.
+	defer c.intake.received(c, 0, false)
 	if err := c.SetWriteDeadline(time.Now().Add(ReceiveStallTimeout)); err != nil {
 		return 0, err
 	}

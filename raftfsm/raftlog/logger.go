@@ -104,7 +104,8 @@ func hasTLSError(args []any) bool {
 }
 
 // hasDroppedRPCError reports whether args contain the error for an RPC that was dropped because
-// this member lost the leadership, or because its pipeline had ended. The retry logs a lasting cause.
+// this member lost the leadership, or because its pipeline had ended. In the second case, the retry
+// logs the cause if it lasts.
 func hasDroppedRPCError(args []any) bool {
 	return slices.ContainsFunc(args, func(arg any) bool {
 		err, is := arg.(error)

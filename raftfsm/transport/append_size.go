@@ -11,13 +11,14 @@ const (
 	// one entry. Writing a larger request could exceed the receiver's disk timeout.
 	MaxAppendBytes = 8 << 20
 	// The transport adds entries of a backlog to a request until it has fillEntries or fillBytes.
-	// Otherwise a far or slow follower could not keep up with many small entries.
-	fillEntries, fillBytes = 1024, 1 << 20
+	// Otherwise a far or slow follower could not keep up with many small entries. A request of
+	// fillBytes must pass a very slow link within its timeout.
+	fillEntries, fillBytes = 1024, 128 << 10
 )
 
-// resize shortens or extends the entries that raft has put into req. Raft resumes after the last
-// entry in req. resize reports whether further entries may be waiting.
-func (t *Transport) resize(req *raft.AppendEntriesRequest) (hasMore bool) {
+// fitEntries shortens or extends the entries that raft has put into req. Raft resumes after the
+// last entry in req. fitEntries reports whether further entries may be waiting.
+func (t *Transport) fitEntries(req *raft.AppendEntriesRequest) (hasMore bool) {
 	if truncateToMaxBytes(req) {
 		return true
 	}

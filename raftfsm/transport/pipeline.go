@@ -7,14 +7,15 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/metasrv/metasrv/raftfsm/disk"
 	"github.com/metasrv/metasrv/raftfsm/internal/mesh"
 )
 
 const (
 	// maxInFlight is the hard limit for the requests of one pipeline that lack a response.
 	maxInFlight = 4 * mesh.PipelineDepth
-	// idleRequestDelay is how long a request without news waits before it is dropped. During a
-	// leadership transfer, raft repeats such a request in a loop until its entries are acknowledged.
+	// idleRequestDelay is how long an empty append waits while others are in flight. During a
+	// leadership transfer, raft repeats it in a loop until all entries are acknowledged.
 	idleRequestDelay = time.Millisecond
 	// restartTime is about what a new pipeline costs, beyond its round trips.
 	restartTime = 500 * time.Millisecond
@@ -45,10 +46,10 @@ type pipeline struct {
 	end        func()
 	goroutines sync.WaitGroup
 
-	// sendMu is held while a request is sent. It guards sent.
-	sendMu sync.Mutex
-	// sent is a request without entries that continues the last one.
-	sent raft.AppendEntriesRequest
+	// sendMu is held while a request is sent. It guards nextEmptyAppend.
+	sendMu disk.Lock
+	// nextEmptyAppend continues the last request that was sent.
+	nextEmptyAppend raft.AppendEntriesRequest
 
 	mu sync.Mutex
 	// inFlight has the requests without a response, oldest first.
@@ -68,7 +69,7 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, addr raft.ServerAddr
 		return nil, err
 	}
 	p := &pipeline{
-		t: t, id: id, inner: inner, responses: make(chan raft.AppendFuture, maxInFlight),
+		t: t, id: id, inner: inner, sendMu: disk.NewLock(), responses: make(chan raft.AppendFuture, maxInFlight),
 		newCommit: make(chan struct{}, 1), ended: make(chan struct{}), responded: make(chan struct{}, 1),
 	}
 	p.end = sync.OnceFunc(func() {
@@ -91,13 +92,13 @@ func (p *pipeline) AppendEntries(req *raft.AppendEntriesRequest, _ *raft.AppendE
 		time.Sleep(idleRequestDelay)
 		return nil, p.sendCommitIndex(req.LeaderCommitIndex)
 	}
-	hasMore := p.t.resize(req)
+	hasMore := p.t.fitEntries(req)
 	for request := new(*req); ; {
 		if err := p.sendEntries(request); err != nil {
 			return nil, err
 		}
 		req.Entries = request.Entries
-		if !hasMore {
+		if !hasMore || !p.t.reachability.isReplicationTarget(p.id, req.Term) {
 			break
 		}
 		request = new(successorOf(request))
@@ -187,7 +188,7 @@ func (p *pipeline) send(req *raft.AppendEntriesRequest) error {
 		p.end()
 		return err
 	}
-	p.sent = successorOf(req)
+	p.nextEmptyAppend = successorOf(req)
 	return nil
 }
 
@@ -216,7 +217,7 @@ func (p *pipeline) announceCommits() {
 func (p *pipeline) sendCommitIndex(index uint64) error {
 	p.sendMu.Lock()
 	defer p.sendMu.Unlock()
-	req := p.sent
+	req := p.nextEmptyAppend
 	if min(index, req.PrevLogEntry) <= req.LeaderCommitIndex || p.countInFlight() >= maxInFlight/2 {
 		return cmp.Or(p.t.checkTerm(req.Term), p.checkOpen())
 	}
@@ -224,7 +225,7 @@ func (p *pipeline) sendCommitIndex(index uint64) error {
 	return p.send(&req)
 }
 
-// receive passes the responses to raft, up to the first one that is no success.
+// receive passes the responses to raft, up to the first failure.
 func (p *pipeline) receive() {
 	defer p.end()
 	var lastWait time.Duration
@@ -241,7 +242,8 @@ func (p *pipeline) receive() {
 		if err != nil {
 			*resp = raft.AppendEntriesResponse{} // raft doesn't look at the error
 		}
-		wait := p.t.Progress(p.id).PendingFor()
+		// A wait shows the follower's speed only as far as the round trip doesn't explain it.
+		wait := min(p.t.Progress(p.id).PendingFor(), time.Since(future.Start())-p.roundTrip())
 		p.complete(resp, err)
 		select {
 		case p.responses <- future:

@@ -152,3 +152,29 @@ func (f *pipelineFixture) expectNoRequest(what string) {
 	case <-time.After(time.Second):
 	}
 }
+
+// A healthy follower responds one round trip after each request, whatever the gaps between them are.
+func TestBurstAfterAPauseKeepsThePipeline(t *testing.T) {
+	withPipeline(t, func(f *pipelineFixture) {
+		const roundTrip, requests = 80 * time.Millisecond, 40
+		f.leader.FastestRoundTrip = func(raft.ServerID) time.Duration { return roundTrip }
+		sentAt := make(chan time.Time, requests)
+		go func() {
+			defer close(sentAt)
+			pause := roundTrip - 5*time.Millisecond
+			for index := range uint64(requests) {
+				if err := f.send(index+1, 100); err != nil {
+					f.t.Errorf("request %d: %v", index+1, err)
+					return
+				}
+				sentAt <- time.Now()
+				time.Sleep(pause)
+				pause = roundTrip / 16
+			}
+		}()
+		for at := range sentAt {
+			time.Sleep(time.Until(at.Add(roundTrip)))
+			f.respond(true, nil)
+		}
+	})
+}

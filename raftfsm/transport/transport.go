@@ -138,7 +138,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 		return ErrDeposed
 	}
 	full := len(req.Entries) == MaxAppendEntries
-	t.resize(req)
+	t.fitEntries(req)
 	call := t.beginCall(id, req)
 	t.reachability.awaitReachable(id, req.Term)
 	if err := t.prepare(req); err != nil {
@@ -191,7 +191,7 @@ func (t *Transport) checkTerm(term uint64) error {
 
 func (t *Transport) hasResigned(term uint64) bool { return term > 0 && term <= t.resignedTerm.Load() }
 
-// appendCall is an AppendEntries request in flight that is no heartbeat.
+// appendCall is an AppendEntries request in flight, other than a heartbeat.
 type appendCall struct {
 	id      raft.ServerID
 	req     *raft.AppendEntriesRequest
