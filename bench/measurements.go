@@ -96,7 +96,7 @@ func (c *comparison) comparePuts(ctx context.Context, k storeDriver, syncs int) 
 	return nil
 }
 
-// compareBuilds compares the puts of two builds of metasrv.
+// compareBuilds compares the puts and the linearizable reads of two builds of metasrv.
 func (c *comparison) compareBuilds(ctx context.Context) error {
 	if c.baseline == "" {
 		c.printf("builds: -baseline names no second build")
@@ -107,12 +107,21 @@ func (c *comparison) compareBuilds(ctx context.Context) error {
 		return err
 	}
 	defer end()
-	all, err := c.measureInterleaved(ctx, clusters, c.newWorkload("put", c.fixedClientCount()))
-	if err != nil {
-		return err
+	for _, cl := range clusters {
+		if err := c.populateKeys(ctx, cl); err != nil {
+			return err
+		}
 	}
-	c.printf("builds put clients=%d%s%s", c.fixedClientCount(), all[0].formatErrors("metasrv"), all[1].formatErrors("baseline"))
-	c.printRounds(clusters, all)
+	for _, op := range []string{"put", "range"} {
+		for _, clients := range c.clientCounts {
+			all, err := c.measureInterleaved(ctx, clusters, c.newWorkload(op, clients))
+			if err != nil {
+				return err
+			}
+			c.printf("builds %s clients=%d%s%s", op, clients, all[0].formatErrors("metasrv"), all[1].formatErrors("baseline"))
+			c.printRounds(clusters, all)
+		}
+	}
 	return nil
 }
 
