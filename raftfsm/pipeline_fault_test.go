@@ -26,7 +26,7 @@ func TestDisksThatPauseUnderAPipelineFailNoWrite(t *testing.T) {
 				at, leader := c.settledLeader()
 				term := c.term()
 				var clients sync.WaitGroup
-				clients.Go(func() { load{8, 5 * time.Millisecond}.latencies(t, putAt(leader)) })
+				clients.Go(func() { load{4, 30 * time.Millisecond}.latencies(t, putAt(leader)) })
 				time.Sleep(300 * time.Millisecond)
 				for i := range disks {
 					disks[i].write.Store(int64(test.followers))

@@ -81,7 +81,6 @@ func TestLargeWriteBlocksOnlyItsConnection(t *testing.T) {
 		want(t, otherTo, time.Second, "small", nil)
 		want(t, blockedTo, time.Hour, "", os.ErrDeadlineExceeded)
 		n.DropLarge("a", "b", 0)
-		want(t, blockedTo, time.Second, large, nil)
-		want(t, blockedTo, time.Second, "behind", nil)
+		want(t, blockedTo, time.Second, large+"behind", nil)
 	})
 }
