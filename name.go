@@ -3,8 +3,9 @@ package metasrv
 import (
 	"slices"
 	"strings"
-	"unicode"
 	"unicode/utf8"
+
+	"github.com/metasrv/metasrv/internal/printable"
 )
 
 // The default catalog and schema. The first metasrv leader of a cluster creates them.
@@ -37,7 +38,8 @@ func (n TableName) Validate() error {
 }
 
 // ValidateName returns ErrInvalidArgument for the given request field unless the name is valid. A
-// valid name has 1 to MaxNameLength bytes of printable UTF-8, without '.' and '/'.
+// valid name has 1 to MaxNameLength bytes of printable UTF-8, without '.' and '/'. Characters
+// that were added after Unicode 15.0 don't count as printable.
 func ValidateName(field, name string) error { return validateName(field, name, "./") }
 
 // ValidateColumnName is like ValidateName, but allows dots and slashes, as in p99.9.
@@ -53,7 +55,7 @@ func validateName(field, name, separators string) error {
 		return InvalidArgument(field, "%q is not UTF-8", name)
 	}
 	for _, r := range name {
-		if strings.ContainsRune(separators, r) || !unicode.IsPrint(r) {
+		if strings.ContainsRune(separators, r) || !printable.Is(r) {
 			return InvalidArgument(field, "%q contains %q", name, r)
 		}
 	}

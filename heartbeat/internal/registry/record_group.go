@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"iter"
 	"slices"
-	"unicode"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/printable"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -81,7 +81,7 @@ func validateGroup(info *metasrvpb.NodeInfo) error {
 		return metasrv.InvalidArgument("node.group", "has %d bytes, at most %d are allowed", len(name), maxGroupNameBytes)
 	}
 	for _, r := range name {
-		if !unicode.IsGraphic(r) {
+		if !printable.IsGraphic(r) {
 			return metasrv.InvalidArgument("node.group", "%q has a character that can't be printed", name)
 		}
 	}

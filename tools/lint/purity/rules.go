@@ -104,6 +104,9 @@ func reasonAgainstUse(used types.Object) string {
 	if pkg.Path() == "time" && used.Parent() == pkg.Scope() && slices.Contains(clockNames, used.Name()) {
 		return "time comes in with the command"
 	}
+	if pkg.Path() == "unicode" {
+		return "the tables of package unicode change with Go; use internal/printable"
+	}
 	return reasonAgainstPackage(pkg)
 }
 
