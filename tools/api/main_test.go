@@ -26,8 +26,8 @@ var release = sources{
 func repository(t *testing.T, changed sources) string {
 	t.Helper()
 	files := fstest.MapFS{
-		"go.mod":               {Data: []byte("module m\ngo 1.26")},
-		"examples/tsdb/go.mod": {Data: []byte("module tsdb\ngo 1.26")},
+		"go.mod":               {Data: []byte("module m\ngo 1.27")},
+		"examples/tsdb/go.mod": {Data: []byte("module tsdb\ngo 1.27")},
 	}
 	for _, layer := range []sources{release, changed} {
 		for name, code := range layer {

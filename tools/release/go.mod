@@ -1,5 +1,5 @@
 module github.com/metasrv/metasrv/tools/release
 
-go 1.26.0
+go 1.27.0
 
-require golang.org/x/mod v0.42.0
+require golang.org/x/mod v0.44.0

@@ -1,6 +1,6 @@
 module github.com/metasrv/metasrv/tools/workflows
 
-go 1.26.7
+go 1.27.0
 
 tool github.com/rhysd/actionlint/cmd/actionlint
 
