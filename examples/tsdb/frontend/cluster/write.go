@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc/codes"
@@ -174,7 +174,7 @@ func (w *tableWrite) writeRegion(ctx context.Context, g *client.WriteGroup, p *a
 // newWriteID returns a new write id. The ids are roughly ordered by time, so datanodes append them
 // at the end of their index.
 func newWriteID() []byte {
-	id := uuid.Must(uuid.NewV7()) // fails only without a source of randomness
+	id := uuid.NewV7()
 	return id[:]
 }
 
