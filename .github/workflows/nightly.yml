@@ -44,7 +44,7 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-go@v6
         with:
-          go-version: 1.26.x # the patch release in go.mod may have known vulnerabilities
+          go-version: 1.27.x # the patch release in go.mod may have known vulnerabilities
           check-latest: true
           cache-dependency-path: '**/go.sum'
       - uses: mamba-org/setup-micromamba@v2 # installs MinIO and helm

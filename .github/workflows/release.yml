@@ -41,7 +41,7 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-go@v6
         with:
-          go-version: 1.26.x # the patch release in go.mod may have known vulnerabilities
+          go-version: 1.27.x # the patch release in go.mod may have known vulnerabilities
           check-latest: true
           cache: false # released programs are built from source alone
       - run: make dist VERSION="$GITHUB_REF_NAME"

@@ -1,5 +1,5 @@
 # An image with only metasrv, metactl and metasrv-controller, for a user without rights. Build it in the root of the repository: make image
-FROM golang:1.26 AS build
+FROM golang:1.27 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 COPY deploy/controller/go.mod deploy/controller/go.sum deploy/controller/
