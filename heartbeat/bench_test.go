@@ -53,7 +53,7 @@ func BenchmarkHandleBeat(b *testing.B) {
 					}
 					req.RegionStats = append(req.RegionStats, stat)
 				}
-				req.Digest = proto.Uint64(digest.Of(stats))
+				req.Digest = new(digest.Of(stats))
 				requests[i], _ = proto.Marshal(req)
 			}
 			sequence := uint64(0)

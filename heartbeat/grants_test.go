@@ -5,8 +5,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/metasrv/metasrv/heartbeat/digest"
 	"github.com/metasrv/metasrv/heartbeat/internal/reconcile"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -14,7 +12,7 @@ import (
 
 // beatWithLease returns a heartbeat that names the request for which the node holds its lease.
 func beatWithLease(sequence, leased uint64) *metasrvpb.HeartbeatRequest {
-	return &metasrvpb.HeartbeatRequest{Sequence: sequence, LeaseSequence: leased, Digest: proto.Uint64(digest.Of(leaderStats()))}
+	return &metasrvpb.HeartbeatRequest{Sequence: sequence, LeaseSequence: leased, Digest: new(digest.Of(leaderStats()))}
 }
 
 // wantEnd checks how long it takes until the last lease of node 1 ends.

@@ -25,7 +25,7 @@ func leaseBeat(sequence uint64, stats ...*metasrvpb.RegionStat) *metasrvpb.Heart
 	req := firstBeat(1, 1)
 	req.Node.KeepsLeases, req.Node.StorageUuid = true, "disk"
 	req.Sequence, req.RegionStats = sequence, stats
-	req.Digest = proto.Uint64(digest.Of(stats))
+	req.Digest = new(digest.Of(stats))
 	return req
 }
 
@@ -68,7 +68,7 @@ func TestGrant(t *testing.T) {
 		}
 		// Later heartbeats contain only changes.
 		time.Sleep(time.Second)
-		wantLease(t, mustBeat(t, s, &metasrvpb.HeartbeatRequest{Sequence: 2, Digest: proto.Uint64(digest.Of(leaderStats()))}))
+		wantLease(t, mustBeat(t, s, &metasrvpb.HeartbeatRequest{Sequence: 2, Digest: new(digest.Of(leaderStats()))}))
 		if got := c.tracker.LeaseEnd(1); !got.Equal(time.Now().Add(held)) {
 			t.Errorf("the lease ends in %s", time.Until(got))
 		}
@@ -110,7 +110,7 @@ func TestDigestMismatch(t *testing.T) {
 		changed := leaderStats()
 		changed[1].LeaderEpoch = 2
 		// The report of the change was lost.
-		partial := &metasrvpb.HeartbeatRequest{Sequence: 2, Digest: proto.Uint64(digest.Of(changed))}
+		partial := &metasrvpb.HeartbeatRequest{Sequence: 2, Digest: new(digest.Of(changed))}
 		if resp := mustBeat(t, s, partial); resp.GetLeaseMs() != 0 || !resp.GetFullReportWanted() || resp.GetDigest() != digest.Of(leaderStats()) {
 			t.Errorf("got %v", resp)
 		}
@@ -247,7 +247,7 @@ func TestGrantAndWithholdAreOrdered(t *testing.T) {
 		}
 		c.rules.agree = agreeByState
 		c.tracker.ResumeRegionLease(1, regionB)
-		mustBeat(t, s, &metasrvpb.HeartbeatRequest{Digest: proto.Uint64(digest.Of(leaderStats()))})
+		mustBeat(t, s, &metasrvpb.HeartbeatRequest{Digest: new(digest.Of(leaderStats()))})
 	}
 }
 
@@ -297,7 +297,7 @@ func TestLeaseIsChanged(t *testing.T) {
 		long := time.Now().Add(held)
 		c.tracker.SetLease(time.Second, 3*time.Second)
 		time.Sleep(time.Second)
-		again := &metasrvpb.HeartbeatRequest{Sequence: 2, Digest: proto.Uint64(digest.Of(leaderStats()))}
+		again := &metasrvpb.HeartbeatRequest{Sequence: 2, Digest: new(digest.Of(leaderStats()))}
 		if resp := mustBeat(t, s, again); resp.GetLeaseMs() != 1000 {
 			t.Errorf("granted %d ms", resp.GetLeaseMs())
 		}
@@ -486,7 +486,7 @@ func TestUnchangedResponseIsSmall(t *testing.T) {
 	stats := regionStats(10_000)
 	wantLease(t, mustBeat(t, s, leaseBeat(1, stats...)))
 	c.rules.compared = nil
-	resp := mustBeat(t, s, &metasrvpb.HeartbeatRequest{Sequence: 2, Digest: proto.Uint64(digest.Of(stats))})
+	resp := mustBeat(t, s, &metasrvpb.HeartbeatRequest{Sequence: 2, Digest: new(digest.Of(stats))})
 	wantLease(t, resp)
 	if size := proto.Size(resp); size > limit || len(c.rules.compared) > 0 {
 		t.Errorf("a response of %d bytes, at most %d are meant; %d tables were compared", size, limit, len(c.rules.compared))

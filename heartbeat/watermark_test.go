@@ -4,8 +4,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/metasrv/metasrv/heartbeat/digest"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -84,7 +82,7 @@ func testWatermarksAreComparedWithLists(t *testing.T) {
 	stats[1].LogSequence = 99
 	again := c.session(t)
 	first := leaseBeat(1)
-	first.Node.RegistrationNonce, first.FullReport, first.Digest = 2, false, proto.Uint64(digest.Of(stats))
+	first.Node.RegistrationNonce, first.FullReport, first.Digest = 2, false, new(digest.Of(stats))
 	if resp := mustBeat(t, again, first); resp.GetLeaseMs() != 0 || !resp.GetFullReportWanted() {
 		t.Errorf("without a list got %v", resp)
 	}

@@ -1,6 +1,7 @@
 package router_test
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/metasrv/metasrv"
@@ -49,8 +50,8 @@ func TestRegionOfIsTheRecord(t *testing.T) {
 			check(region, replica)
 		}
 	}
-	for i := len(route.Regions) - 1; i >= 0; i-- {
-		check(route.Regions[i], route.Regions[i].Replicas[0])
+	for _, v := range slices.Backward(route.Regions) {
+		check(v, v.Replicas[0])
 	}
 	if r, ok, err := found.Find(id, 99); err != nil || !ok || r.Replica != nil {
 		t.Errorf("a replica that the region doesn't have: %+v, %v, %v", r, ok, err)

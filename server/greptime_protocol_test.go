@@ -56,11 +56,11 @@ func greptimeTypes(t *testing.T) func(name string) *dynamicpb.Message {
 		"bytes": descriptorpb.FieldDescriptorProto_TYPE_BYTES,
 	}
 	const pkg = "early"
-	file := &descriptorpb.FileDescriptorProto{Name: proto.String("early.proto"), Package: proto.String(pkg), Syntax: proto.String("proto3")}
+	file := &descriptorpb.FileDescriptorProto{Name: new("early.proto"), Package: proto.String(pkg), Syntax: new("proto3")}
 	for line := range strings.Lines(strings.TrimSpace(greptimeMessages)) {
 		name, fields, _ := strings.Cut(line, ":")
-		message := &descriptorpb.DescriptorProto{Name: proto.String(name)}
-		for _, f := range strings.Fields(fields) {
+		message := &descriptorpb.DescriptorProto{Name: new(name)}
+		for f := range strings.FieldsSeq(fields) {
 			parts := greptimeField.FindStringSubmatch(f)
 			if parts == nil {
 				t.Fatalf("%s: %q is no field", name, f)
@@ -70,7 +70,7 @@ func greptimeTypes(t *testing.T) func(name string) *dynamicpb.Message {
 				number = 10*number + digit - '0'
 			}
 			field := &descriptorpb.FieldDescriptorProto{
-				Name: proto.String(parts[1]), Number: proto.Int32(number), Label: descriptorpb.FieldDescriptorProto_LABEL_OPTIONAL.Enum(),
+				Name: new(parts[1]), Number: new(number), Label: descriptorpb.FieldDescriptorProto_LABEL_OPTIONAL.Enum(),
 			}
 			if parts[3] != "" {
 				field.Label = descriptorpb.FieldDescriptorProto_LABEL_REPEATED.Enum()
@@ -78,7 +78,7 @@ func greptimeTypes(t *testing.T) func(name string) *dynamicpb.Message {
 			if scalar, ok := scalars[parts[4]]; ok {
 				field.Type = scalar.Enum()
 			} else {
-				field.Type, field.TypeName = descriptorpb.FieldDescriptorProto_TYPE_MESSAGE.Enum(), proto.String("."+pkg+"."+parts[4])
+				field.Type, field.TypeName = descriptorpb.FieldDescriptorProto_TYPE_MESSAGE.Enum(), new("."+pkg+"."+parts[4])
 			}
 			message.Field = append(message.Field, field)
 		}

@@ -39,7 +39,7 @@ func (d leased) send(replicas ...*metasrvpb.RegionStat) {
 			Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, RegistrationNonce: d.id, KeepsLeases: true, StorageUuid: "disk",
 		},
 		Sequence: d.sequence, Incarnation: d.incarnation, FullReport: true, RegionStats: replicas,
-		Digest: proto.Uint64(digest.Of(replicas)),
+		Digest: new(digest.Of(replicas)),
 	}); err != nil {
 		d.t.Fatal(err)
 	}

@@ -5,8 +5,6 @@ import (
 	"math"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -62,7 +60,7 @@ func (m *fakeMember) GetLoad(_ context.Context, r *metasrvpb.GetLoadRequest) (*m
 		ahead := time.Duration(i+1) * time.Hour
 		f := &metasrvpb.LoadForecast{AheadMs: uint64(ahead.Milliseconds()), Load: at(now + ahead), DailyPattern: pattern}
 		if ahead < 12*time.Hour || pattern {
-			f.Error = proto.Float64(0.12)
+			f.Error = new(0.12)
 		}
 		resp.Forecasts = append(resp.Forecasts, f)
 	}

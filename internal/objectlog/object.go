@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -141,8 +142,8 @@ func (s objects) last(ctx context.Context, folder, after string) (uint64, error)
 	if err != nil {
 		return 0, err
 	}
-	for i := len(listed) - 1; i >= 0; i-- {
-		if position, ok := s.positionIn(folder, listed[i].Key); ok {
+	for _, l := range slices.Backward(listed) {
+		if position, ok := s.positionIn(folder, l.Key); ok {
 			return position, nil
 		}
 	}

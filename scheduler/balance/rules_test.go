@@ -17,7 +17,7 @@ import (
 func label(c *Cluster, labels ...string) *Cluster {
 	for i, text := range labels {
 		c.Nodes[i].Labels = map[string]string{}
-		for _, l := range strings.Fields(text) {
+		for l := range strings.FieldsSeq(text) {
 			name, value, _ := strings.Cut(l, "=")
 			c.Nodes[i].Labels[name] = value
 		}

@@ -238,7 +238,7 @@ func (w *watched) inject(m fault) {
 			for _, s := range req.GetRegionStats() {
 				s.Role = metasrvpb.ReplicaRole_REPLICA_ROLE_FOLLOWER
 			}
-			req.Digest = proto.Uint64(digest.Of(req.GetRegionStats()))
+			req.Digest = new(digest.Of(req.GetRegionStats()))
 		}
 		w.pass(3 * m.Pick)
 	case "drop table":

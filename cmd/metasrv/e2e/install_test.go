@@ -101,9 +101,9 @@ func cut(c *cluster, m *member, with func(from, to string)) {
 // droppedUpTo returns the last entry that was removed from the beginning of a member's log,
 // according to its messages.
 func droppedUpTo(messages string) (index uint64) {
-	for _, line := range strings.Split(messages, "\n") {
+	for line := range strings.SplitSeq(messages, "\n") {
 		if _, after, found := strings.Cut(line, "raft: compacting logs"); found {
-			for _, field := range strings.Fields(after) {
+			for field := range strings.FieldsSeq(after) {
 				if n, err := strconv.ParseUint(strings.TrimPrefix(field, "to="), 10, 64); err == nil {
 					index = n
 				}

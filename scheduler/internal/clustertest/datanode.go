@@ -120,7 +120,7 @@ func (d *Datanode) TrySendHeartbeat() (*metasrvpb.HeartbeatResponse, error) {
 	if err := d.addRepartitionReports(req); err != nil {
 		return nil, err
 	}
-	req.Digest = proto.Uint64(digest.Of(req.RegionStats))
+	req.Digest = new(digest.Of(req.RegionStats))
 	d.addGroupReport(req)
 	if d.OnReport != nil {
 		d.OnReport(req)

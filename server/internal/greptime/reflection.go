@@ -10,7 +10,6 @@ import (
 	"google.golang.org/grpc/reflection"
 	reflectionpb "google.golang.org/grpc/reflection/grpc_reflection_v1"
 	reflectionalphapb "google.golang.org/grpc/reflection/grpc_reflection_v1alpha"
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protodesc"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
@@ -85,7 +84,7 @@ func buildFileDescriptors() (*protoregistry.Files, error) {
 // files. It recursively registers the imports first.
 func registerRenamedFile(files *protoregistry.Files, resolver protodesc.Resolver, native protoreflect.FileDescriptor) error {
 	file := protodesc.ToFileDescriptorProto(native)
-	file.Name = proto.String(toGreptimeName(file.GetName()))
+	file.Name = new(toGreptimeName(file.GetName()))
 	if _, err := files.FindFileByPath(file.GetName()); err == nil {
 		return nil
 	}
@@ -109,7 +108,7 @@ func registerRenamedFile(files *protoregistry.Files, resolver protodesc.Resolver
 // renameFileDescriptor rewrites file to use the GreptimeDB package name, and removes the services
 // and methods that GreptimeDB lacks.
 func renameFileDescriptor(file *descriptorpb.FileDescriptorProto) {
-	file.Package = proto.String(greptimePackage)
+	file.Package = new(greptimePackage)
 	file.Dependency = slices.DeleteFunc(file.GetDependency(), isMethodSpecFile)
 	for i, path := range file.GetDependency() {
 		file.Dependency[i] = toGreptimeName(path)
@@ -124,7 +123,7 @@ func renameFileDescriptor(file *descriptorpb.FileDescriptorProto) {
 		})
 		for _, m := range s.GetMethod() {
 			m.Options = nil
-			m.InputType, m.OutputType = proto.String(toGreptimeName(m.GetInputType())), proto.String(toGreptimeName(m.GetOutputType()))
+			m.InputType, m.OutputType = new(toGreptimeName(m.GetInputType())), new(toGreptimeName(m.GetOutputType()))
 		}
 	}
 }
@@ -139,7 +138,7 @@ func renameFieldTypes(messages []*descriptorpb.DescriptorProto) {
 	for _, m := range messages {
 		for _, f := range m.GetField() {
 			if f.TypeName != nil {
-				f.TypeName = proto.String(toGreptimeName(f.GetTypeName()))
+				f.TypeName = new(toGreptimeName(f.GetTypeName()))
 			}
 		}
 		renameFieldTypes(m.GetNestedType())

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
@@ -31,7 +30,7 @@ type ReadView struct {
 func (r ReadView) Header() *metasrvpb.ResponseHeader {
 	h := NewResponseHeader(r.View)
 	if r.ageKnown {
-		h.AgeMs = proto.Uint64(uint64((r.age + time.Millisecond - 1).Milliseconds()))
+		h.AgeMs = new(uint64((r.age + time.Millisecond - 1).Milliseconds()))
 	}
 	return h
 }

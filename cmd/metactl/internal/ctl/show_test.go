@@ -16,7 +16,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/encoding/protojson"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/ctltest"
@@ -36,7 +35,7 @@ func procedurePages(total, failing int) output.PagedList[*metasrvpb.ListProcedur
 			if page == failing {
 				return nil, errLost
 			}
-			resp := &metasrvpb.ListProceduresResponse{Header: &metasrvpb.ResponseHeader{Member: "m1", AgeMs: proto.Uint64(uint64(100 + page))}}
+			resp := &metasrvpb.ListProceduresResponse{Header: &metasrvpb.ResponseHeader{Member: "m1", AgeMs: new(uint64(100 + page))}}
 			for i := 2 * page; i < min(2*page+2, total); i++ {
 				resp.Procedures = append(resp.Procedures, &metasrvpb.Procedure{ProcedureId: uint64(i + 1), Reason: "<b>" + strings.Repeat("x", i)})
 			}

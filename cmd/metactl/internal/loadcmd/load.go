@@ -52,10 +52,10 @@ func (f *loadHistoryFlags) applyTo(req *metasrvpb.GetLoadRequest, now time.Time)
 		return usage.Errorf("--last and --resolution can't be negative")
 	}
 	if f.last > 0 {
-		req.FromMs = proto.Int64(now.Add(-f.last).UnixMilli())
+		req.FromMs = new(now.Add(-f.last).UnixMilli())
 	}
 	if f.resolution > 0 {
-		req.ResolutionMs = proto.Uint64(uint64(f.resolution.Milliseconds()))
+		req.ResolutionMs = new(uint64(f.resolution.Milliseconds()))
 	}
 	return nil
 }

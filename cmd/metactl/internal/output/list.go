@@ -100,7 +100,7 @@ func mergeHeaders(before, last *metasrvpb.ResponseHeader) *metasrvpb.ResponseHea
 	if before.AgeMs == nil || last.AgeMs == nil {
 		last.AgeMs = nil
 	} else {
-		last.AgeMs = proto.Uint64(max(before.GetAgeMs(), last.GetAgeMs()))
+		last.AgeMs = new(max(before.GetAgeMs(), last.GetAgeMs()))
 	}
 	return last
 }

@@ -234,10 +234,10 @@ Drains, repairs and balancing share one budget of copies and bandwidth. The data
 				if speed < 0 || speed > 1e9 {
 					return usage.Errorf("--copy-mbps is %g; it can be 0 to 1e9", speed)
 				}
-				l.CopyBytesPerSecond = proto.Uint64(uint64(speed * megabyte))
+				l.CopyBytesPerSecond = new(uint64(speed * megabyte))
 			}
 			if given("split-mb") {
-				l.SplitBytes = proto.Uint64(uint64(splitMB) * megabyte)
+				l.SplitBytes = new(uint64(splitMB) * megabyte)
 			}
 			for _, limit := range []struct {
 				flag  string
@@ -252,7 +252,7 @@ Drains, repairs and balancing share one budget of copies and bandwidth. The data
 					return usage.Errorf("--%s is %s; it must be a duration in whole milliseconds, such as 4h", limit.flag, limit.value)
 				}
 				if given(limit.flag) {
-					*limit.to = proto.Uint64(parse.InMilliseconds(limit.value))
+					*limit.to = new(parse.InMilliseconds(limit.value))
 				}
 			}
 			if proto.Size(l) == 0 {

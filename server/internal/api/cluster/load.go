@@ -5,8 +5,6 @@ import (
 	"context"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/heartbeat"
@@ -148,7 +146,7 @@ func copyLoadReport(resp *metasrvpb.GetLoadResponse, r history.Report) {
 			Load:    toLoadRate(f.Load), DailyPattern: f.Pattern,
 		}
 		if f.Tested {
-			forecast.Error = proto.Float64(f.Error)
+			forecast.Error = new(f.Error)
 		}
 		resp.Forecasts = append(resp.Forecasts, forecast)
 	}

@@ -194,5 +194,5 @@ func optionalHolder(holder uint64) *uint64 {
 	if holder == 0 {
 		return nil
 	}
-	return proto.Uint64(holder)
+	return new(holder)
 }

@@ -4,8 +4,6 @@ import (
 	"context"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -33,7 +31,7 @@ func (s *CatalogService) ListTables(ctx context.Context, req *metasrvpb.ListTabl
 	}
 	resp := &metasrvpb.ListTablesResponse{Header: view.Header()}
 	if req.GetByName() {
-		resp.ByName = proto.Bool(true)
+		resp.ByName = new(true)
 	}
 	page := s.budget.NewPage(ctx, req.GetLimit())
 	page.MaxScanned = catalog.MaxScanned
