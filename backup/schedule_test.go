@@ -238,7 +238,7 @@ func TestBackupsOnTheDiskOfTheData(t *testing.T) {
 	dir, data := t.TempDir(), t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		log := &logged{}
-		s := newTestSchedule(&folderStore{dir: dir, Options: Options{Writer: "m1", DataDir: data}}, 1, log)
+		s := newTestSchedule(&folderStore{dir: dir, Writer: "m1", DataDir: data}, 1, log)
 		runFor(t, s, 90*time.Minute)
 		if strings.Count(log.String(), "saved a backup") != 2 || strings.Count(log.String(), "mount the volume") != 1 {
 			t.Errorf("after two backups, the log says\n%s", log)

@@ -33,7 +33,7 @@ func TestSampledRates(t *testing.T) {
 		for i, r := range tracker.SampleRegions(regions) {
 			want := RegionRates{}
 			if reported && i < 2 {
-				want = RegionRates{Rates: Rates{RCUs: 40, WCUs: 5}, Reported: true}
+				want = RegionRates{RCUs: 40, WCUs: 5, Reported: true}
 			}
 			if r != want {
 				t.Errorf("%s, region %s has %+v, want %+v", when, regions[i], r, want)

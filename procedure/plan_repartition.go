@@ -46,7 +46,7 @@ type RepartitionView struct {
 // describes the steps.
 func PlanRepartition(r *storagepb.ProcedureRecord, v RepartitionView) Decision {
 	p := repartitionPlan{
-		planContext: planContext{record: r}, RepartitionView: v, truncates: r.Spec.Kind == metasrvpb.ProcedureKind_PROCEDURE_KIND_TRUNCATE_TABLE,
+		record: r, RepartitionView: v, truncates: r.Spec.Kind == metasrvpb.ProcedureKind_PROCEDURE_KIND_TRUNCATE_TABLE,
 		age: time.Duration(int64(v.Now)-int64(r.StepSinceMs)) * time.Millisecond,
 	}
 	if r.Step == stepRetire {

@@ -201,7 +201,7 @@ func newTablePlacement(p Policy, d domainIndex, chosen []candidate, req Request,
 		sizes[zone]++
 		in = d.appendDomains(in[len(in):], o.nodeIndex)
 		candidates[i] = node{
-			load: o.NodeLoad, index: i, rank: (i - first + len(chosen)) % len(chosen), location: location{domains: in, zone: zone}, freeSlots: req.freeReplicaSlots(o.NodeLoad),
+			load: o.NodeLoad, index: i, rank: (i - first + len(chosen)) % len(chosen), domains: in, zone: zone, freeSlots: req.freeReplicaSlots(o.NodeLoad),
 		}
 		switch {
 		case o.Unable:

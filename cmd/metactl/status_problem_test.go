@@ -167,7 +167,7 @@ func exampleProblems() map[string][]health.Problem {
 	}
 	all["AuthMissing"], all["TLSPreventsElection"] = []health.Problem{health.AuthMissing("m2")}, []health.Problem{health.TLSPreventsElection()}
 	all["LimitNotEnforced"] = []health.Problem{health.LimitNotEnforced(3, metasrv.TableName{Catalog: "greptime", Schema: "public", Table: "cpu"}, 1)}
-	blocked := nodehealth.Blocked{Party: nodehealth.Party{Node: 1, Region: 1 << 42}, NeededBuild: "v1"}
+	blocked := nodehealth.Blocked{Node: 1, Region: 1 << 42, NeededBuild: "v1"}
 	all["ReplicasBlocked"] = []health.Problem{health.ReplicasBlocked([]nodehealth.Blocked{blocked})}
 	all["RegionsBlocked"] = []health.Problem{health.RegionsBlocked([]nodehealth.BlockedRegion{{Blocked: blocked, SharedStore: 7}})}
 	all["NodeLacksAbilities"] = []health.Problem{health.NodeLacksAbilities(3, metasrvpb.AbilitiesOf(metasrvpb.Ability_ABILITY_TTL), 2, 1)}
@@ -297,7 +297,7 @@ func servingFaults() (problems []health.Problem) {
 // failedCopies returns a problem for each cause.
 func failedCopies() (problems []health.Problem) {
 	for _, cause := range slices.Sorted(maps.Keys(metasrvpb.FailedCopy_Cause_name)) {
-		failed := nodehealth.FailedCopy{Party: nodehealth.Party{Node: 1, Region: 1024 << 32}, Error: "disk I/O error", FitsInPlace: true}
+		failed := nodehealth.FailedCopy{Node: 1, Region: 1024 << 32, Error: "disk I/O error", FitsInPlace: true}
 		failed.Cause = metasrvpb.FailedCopy_Cause(cause)
 		problems = append(problems, health.CopiesFail([]nodehealth.FailedCopy{failed}))
 	}
@@ -412,7 +412,7 @@ func kindsOfProblems(t *testing.T) (kinds []string) {
 func onProbation(nodes ...metasrv.NodeID) health.Problem {
 	var findings []nodehealth.Finding
 	for _, id := range nodes {
-		findings = append(findings, nodehealth.Finding{Party: nodehealth.Party{Node: id}, Evidence: "its heartbeats have stopped repeatedly"})
+		findings = append(findings, nodehealth.Finding{Node: id, Evidence: "its heartbeats have stopped repeatedly"})
 	}
 	all := []health.Datanode{{ID: 1, Addr: "a:1", Zone: "a"}, {ID: 2, Zone: "b"}, {ID: 3, Zone: "c"}, {ID: 4, Zone: "c"}}
 	return health.OnProbation(findings, all, time.Minute)

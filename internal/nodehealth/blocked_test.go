@@ -56,7 +56,7 @@ func TestFittingProcesses(t *testing.T) {
 
 func TestBlockedReplicasWithOneReasonShareAClause(t *testing.T) {
 	on := func(node metasrv.NodeID, build string) Blocked {
-		return Blocked{Party: Party{Node: node}, Program: Program{Build: build}, NeededBuild: "v1"}
+		return Blocked{Node: node, Build: build, NeededBuild: "v1"}
 	}
 	got := DescribeBlocked([]Blocked{on(1, "v2"), on(2, "v3"), on(3, "v2")})
 	want := []string{

@@ -227,7 +227,7 @@ func isToBlame(id metasrv.NodeID, peers peerSets) bool {
 // symptoms returns a finding for each flapping node.
 func (f flapping) symptoms() (found []Finding) {
 	for id, n := range f.nodes {
-		found = append(found, Finding{Party: Party{Node: id}, Cause: Flapping, Evidence: n.evidence, lastSeen: n.last})
+		found = append(found, Finding{Node: id, Cause: Flapping, Evidence: n.evidence, lastSeen: n.last})
 	}
 	return found
 }

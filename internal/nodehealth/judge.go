@@ -128,7 +128,7 @@ func (r Reports) crashLoops() (found []Finding) {
 		first, last := n.Restarts[len(n.Restarts)-crashLoopRestarts], n.Restarts[len(n.Restarts)-1]
 		if last.Sub(first) <= crashLoopWindow && r.Now.Sub(last) <= stableUptime {
 			evidence := fmt.Sprintf("it has restarted %d times in %s", crashLoopRestarts, round(last.Sub(first)))
-			found = append(found, Finding{Party: Party{Node: id}, Cause: CrashLoop, Evidence: evidence})
+			found = append(found, Finding{Node: id, Cause: CrashLoop, Evidence: evidence})
 		}
 	}
 	return found

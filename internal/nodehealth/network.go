@@ -96,7 +96,7 @@ func (r Reports) networkSymptoms(links []Link) (found []Finding, unexplained []L
 	}
 	blamed := map[metasrv.NodeID]bool{}
 	for id, n := range r.Nodes {
-		f := Finding{Party: Party{Node: id}}
+		f := Finding{Node: id}
 		switch {
 		case len(callers[id]) >= minWitnesses:
 			f.Cause, f.Evidence = Unreachable, fmt.Sprintf("%s get no response at %s", joinNames(callers[id]), n.Addr)

@@ -47,48 +47,48 @@ func TestDecide(t *testing.T) {
 		needed time.Duration
 		after  float64
 	}{
-		{name: "60 % all day", Cluster: Cluster{Nodes: nodes(4, 2400, 2400, 2400)}},
+		{name: "60 % all day", Nodes: nodes(4, 2400, 2400, 2400)},
 		// The load rises from 60 % to 80 % within the third hour, so it is 75 % after 2:45.
-		{name: "evening peak", Cluster: Cluster{Nodes: nodes(4, 2400, 2400, 2400, 2400, 3200, 3400, 2400)}, want: kindAdd, needed: 165 * time.Minute, after: 0.68},
-		{name: "peak only tomorrow", Cluster: Cluster{Nodes: nodes(4, 2400, 2400, 2400, 2400, 2400, 2400, 2400, 2400, 3400)}},
-		{name: "a peak after an idle night, without known capacities", Cluster: Cluster{Nodes: nodes(4, 400, 400, 3400), Rough: true}},
-		{name: "full now", Cluster: Cluster{Nodes: nodes(3, 2400, 2700, 2100)}, want: kindAdd, after: 0.675},
-		{name: "a full node that leaves", Cluster: Cluster{Nodes: changed(nodes(4, 2400, 2400, 2400), func(n []Node) { n[0].Leaving = true })},
+		{name: "evening peak", Nodes: nodes(4, 2400, 2400, 2400, 2400, 3200, 3400, 2400), want: kindAdd, needed: 165 * time.Minute, after: 0.68},
+		{name: "peak only tomorrow", Nodes: nodes(4, 2400, 2400, 2400, 2400, 2400, 2400, 2400, 2400, 3400)},
+		{name: "a peak after an idle night, without known capacities", Nodes: nodes(4, 400, 400, 3400), Rough: true},
+		{name: "full now", Nodes: nodes(3, 2400, 2700, 2100), want: kindAdd, after: 0.675},
+		{name: "a full node that leaves", Nodes: changed(nodes(4, 2400, 2400, 2400), func(n []Node) { n[0].Leaving = true }),
 			want: kindAdd, after: 0.6},
-		{name: "idle", Cluster: Cluster{Nodes: changed(nodes(5, 1900, 1000, 1000), func(n []Node) { n[3].Load = 50 })}, want: kindRemove, node: 4, after: 0.475},
-		{name: "idle today, busy yesterday", Cluster: Cluster{Nodes: changed(nodes(5, 1000, 1000, 1000), func(n []Node) { n[0].Past[40] = 1300 })}},
-		{name: "idle, but busy tomorrow", Cluster: Cluster{Nodes: nodes(5, 1000, 1000, 1000, 1000, 1000, 1000, 1000, 1000, 2100)}},
-		{name: "idle, with a short history", Cluster: Cluster{Nodes: changed(nodes(5, 1000, 1000, 1000), func(all []Node) {
+		{name: "idle", Nodes: changed(nodes(5, 1900, 1000, 1000), func(n []Node) { n[3].Load = 50 }), want: kindRemove, node: 4, after: 0.475},
+		{name: "idle today, busy yesterday", Nodes: changed(nodes(5, 1000, 1000, 1000), func(n []Node) { n[0].Past[40] = 1300 })},
+		{name: "idle, but busy tomorrow", Nodes: nodes(5, 1000, 1000, 1000, 1000, 1000, 1000, 1000, 1000, 2100)},
+		{name: "idle, with a short history", Nodes: changed(nodes(5, 1000, 1000, 1000), func(all []Node) {
 			for _, n := range all {
 				for hour := range int64(25) {
 					delete(n.Past, hour)
 				}
 			}
-		})}},
-		{name: "idle, but a node is silent", Cluster: Cluster{Nodes: nodes(5, 1000, 1000, 1000), Unheard: true}},
-		{name: "three idle nodes", Cluster: Cluster{Nodes: nodes(3, 100, 100, 100)}},
-		{name: "idle, but full disks", Cluster: Cluster{Nodes: changed(nodes(4, 1000, 1000, 1000), func(all []Node) {
+		})},
+		{name: "idle, but a node is silent", Nodes: nodes(5, 1000, 1000, 1000), Unheard: true},
+		{name: "three idle nodes", Nodes: nodes(3, 100, 100, 100)},
+		{name: "idle, but full disks", Nodes: changed(nodes(4, 1000, 1000, 1000), func(all []Node) {
 			for i := range all {
 				all[i].DiskBytes, all[i].DiskUsed = 1e12, 6e11
 			}
-		})}},
+		})},
 		// Node 1 is alone in its zone.
-		{name: "idle in zones", Cluster: Cluster{Nodes: changed(nodes(5, 1000, 1000, 1000), func(all []Node) {
+		{name: "idle in zones", Nodes: changed(nodes(5, 1000, 1000, 1000), func(all []Node) {
 			for i, zone := range []string{"a", "b", "b", "c", "c"} {
 				all[i].Zone = zone
 			}
 			all[0].Load, all[4].Load = 10, 150
-		})}, want: kindRemove, node: 5, after: 0.25},
-		{name: "slow for a day", Cluster: Cluster{Nodes: changed(nodes(3, 1500, 1500, 1500), func(n []Node) { n[1].Speed, n[1].SlowFor = 0.4, 24*time.Hour })},
+		}), want: kindRemove, node: 5, after: 0.25},
+		{name: "slow for a day", Nodes: changed(nodes(3, 1500, 1500, 1500), func(n []Node) { n[1].Speed, n[1].SlowFor = 0.4, 24*time.Hour }),
 			want: kindReplace, node: 2, after: 0.5},
-		{name: "slow for an hour", Cluster: Cluster{Nodes: changed(nodes(3, 1500, 1500, 1500), func(n []Node) { n[1].Speed, n[1].SlowFor = 0.4, time.Hour })}},
-		{name: "broken disk", Cluster: Cluster{Nodes: changed(nodes(3, 1500, 1500, 1500), func(n []Node) {
+		{name: "slow for an hour", Nodes: changed(nodes(3, 1500, 1500, 1500), func(n []Node) { n[1].Speed, n[1].SlowFor = 0.4, time.Hour })},
+		{name: "broken disk", Nodes: changed(nodes(3, 1500, 1500, 1500), func(n []Node) {
 			n[0].SlowFor = 24 * time.Hour
 			n[2].Failing, n[2].FailingFor = "input/output error", 2*time.Hour
-		})}, want: kindReplace, node: 3, after: 0.5},
-		{name: "slow, but it leaves", Cluster: Cluster{Nodes: changed(nodes(3, 1000, 1000, 1000), func(n []Node) {
+		}), want: kindReplace, node: 3, after: 0.5},
+		{name: "slow, but it leaves", Nodes: changed(nodes(3, 1000, 1000, 1000), func(n []Node) {
 			n[1].Speed, n[1].SlowFor, n[1].Leaving = 0.4, 24*time.Hour, true
-		})}},
+		})},
 		{name: "nothing known", Cluster: Cluster{}},
 	} {
 		got := Decide(noon, test.Cluster, defaultTimes)

@@ -68,7 +68,7 @@ func TestTargetsInheritHeat(t *testing.T) {
 func TestMinuteOfASplitIsAnEstimate(t *testing.T) {
 	source, target := metasrv.NewRegionID(7, 0), metasrv.NewRegionID(7, 1)
 	l := &Loop{Store: NewStore(), sampler: newRegionSampler([]metasrv.RegionID{source})}
-	sample := []heartbeat.RegionRates{{Rates: heartbeat.Rates{WCUs: 100}, Reported: true}}
+	sample := []heartbeat.RegionRates{{WCUs: 100, Reported: true}}
 	l.sampler.add(sample)
 	l.sampler.replace([]share{{source, target, 0.5}})
 	for i, want := range []float32{0, 100} {

@@ -34,7 +34,7 @@ func (r *Report) Spans(begin, end, resolution int64) []Span {
 	}
 	for _, s := range r.Samples {
 		if s.Start+load.Window <= first {
-			add(Span{Interval: Interval{Start: s.Start, Mean: s.Load}, Length: load.Window})
+			add(Span{Start: s.Start, Mean: s.Load, Length: load.Window})
 		}
 	}
 	for _, h := range hours {

@@ -17,7 +17,7 @@ func TestTopEntriesAgreeWithAFullSort(t *testing.T) {
 		top := topEntries{source: s, limit: rapid.IntRange(1, 4).Draw(t, "limit")}
 		var all []Entry
 		for i, reads := range rapid.SliceOf(rapid.IntRange(0, 9)).Draw(t, "reads") {
-			all = append(all, Entry{Table: metasrv.TableID(1000 - i), Load: load.Load{Read: float32(reads), Write: 1}})
+			all = append(all, Entry{Table: metasrv.TableID(1000 - i), Read: float32(reads), Write: 1})
 			top.add(all[i])
 		}
 		all = s.sorted(all)

@@ -61,7 +61,7 @@ func TestStepForCondition(t *testing.T) {
 		}, disk, disk},
 		{"has just started", absent(heartbeat.NodeAbsence{For: beats.DownAfter - 1}), wait, wait},
 		{"has lacked it for long", absent(heartbeat.NodeAbsence{For: beats.DownAfter}), add, disk},
-		{"with an earlier state of the disk", absent(heartbeat.NodeAbsence{Absence: heartbeat.Absence{SetBack: true}}), storage, storage},
+		{"with an earlier state of the disk", absent(heartbeat.NodeAbsence{SetBack: true}), storage, storage},
 		{"doesn't begin to lead", func(c *Cluster) { c.Unable[replica] = heartbeat.PendingPromotion{} }, wait, wait},
 		{"refuses to lead", func(c *Cluster) { c.Unable[replica] = heartbeat.PendingPromotion{Refusal: "no space"} }, disk, disk},
 		{"removed", func(c *Cluster) { delete(c.nodeCache, 2) }, add, fallback},

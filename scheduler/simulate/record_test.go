@@ -16,14 +16,14 @@ func TestRecorder(t *testing.T) {
 	var file bytes.Buffer
 	r := NewRecorder(&file, 3)
 	for i := range 4 {
-		p := RegionHistory{Region: Region{Table: i, MB: 100, Replicas: []int{0, 1}}, Start: start, Step: hour, Length: hour}
+		p := RegionHistory{Table: i, MB: 100, Replicas: []int{0, 1}, Start: start, Step: hour, Length: hour}
 		for h := range hours {
 			p.Write = append(p.Write, float32(busy(float64(h)*hour+hour/2)))
 			p.Read = append(p.Read, 0)
 		}
 		r.Add(p)
 	}
-	r.Add(RegionHistory{Region: Region{Table: 4, Replicas: []int{2}}}) // its load isn't known
+	r.Add(RegionHistory{Table: 4, Replicas: []int{2}}) // its load isn't known
 	if err := r.End("recorded", []float64{0, 0, 500}); err != nil {
 		t.Fatal(err)
 	}
@@ -52,7 +52,7 @@ func TestRecorder(t *testing.T) {
 
 func TestRecorderWithoutHistory(t *testing.T) {
 	r := NewRecorder(&bytes.Buffer{}, 1)
-	r.Add(RegionHistory{Region: Region{Replicas: []int{0}}})
+	r.Add(RegionHistory{Replicas: []int{0}})
 	if err := r.End("", []float64{1}); !errors.Is(err, ErrNoHistory) {
 		t.Errorf("End returns %v", err)
 	}

@@ -53,7 +53,7 @@ func (u *Samples) Add(now time.Time, statuses []heartbeat.NodeStatus, copies map
 			continue
 		}
 		u.byNode[s.ID] = append(u.byNode[s.ID], sample{
-			at: now, Measured: Measured{Reads: float32(s.ReadLoad), Writes: float32(s.Rates.WCUs), CPU: float32(s.Stat.CpuUsage)},
+			at: now, Reads: float32(s.ReadLoad), Writes: float32(s.Rates.WCUs), CPU: float32(s.Stat.CpuUsage),
 			copying: copies[s.ID] > 0,
 		})
 	}

@@ -72,7 +72,7 @@ func (c *cluster) activate(r *replica, config *metasrvpb.RegionConfig) {
 		}
 		return
 	}
-	g := &region{c: c, id: r.region, table: uint64(metasrv.RegionID(r.region).Table()), ancestry: ancestry{hosts: hostsIn(lineage.GetKeys(), r.table), inherited: rows}}
+	g := &region{c: c, id: r.region, table: uint64(metasrv.RegionID(r.region).Table()), hosts: hostsIn(lineage.GetKeys(), r.table), inherited: rows}
 	c.event("region %d begins with %d rows of %v", g.id, len(rows), lineage.GetSources())
 	c.begin(g)
 	var want []row

@@ -100,7 +100,7 @@ func (c *cluster) createTable(request *metasrvpb.CreateRequest) ([]*region, erro
 			place(peer, r.GetFollowerReplicaIds()[i], followerRole)
 		}
 		hosts := hostsIn(partition.KeysOf(route.GetTable().GetPartitionRule(), r.GetRegion().GetPartitionNumber()), route.GetTable())
-		created = append(created, &region{c: c, ancestry: ancestry{hosts: hosts}, id: config.RegionId, table: route.GetTable().GetId()})
+		created = append(created, &region{c: c, hosts: hosts, id: config.RegionId, table: route.GetTable().GetId()})
 	}
 	c.mu.Unlock()
 	if _, err := c.operator.Catalog().CommitTable(ctx, commit); err != nil {

@@ -154,7 +154,7 @@ func TestTableIsRepairedWhileItWaitsForMoreNodes(t *testing.T) {
 // A replica that waits for its move is not missing. If another one were added on a less busy node,
 // the region would keep a replica too many.
 func TestRepairThatWaitsAddsNoReplica(t *testing.T) {
-	s := &schedule{latency: time.Millisecond, timeouts: repairing, constraints: constraints{zones: []string{"b", "b", "a", "a", "a", "a", "a"}}}
+	s := &schedule{latency: time.Millisecond, timeouts: repairing, zones: []string{"b", "b", "a", "a", "a", "a", "a"}}
 	for _, problem := range problemsOf(t, s, 7, func(t *testing.T, c *scenario) {
 		regions := c.table("t", 16, 2)
 		c.awaitWrites(regions...)

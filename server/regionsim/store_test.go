@@ -79,7 +79,7 @@ func (s modelStore) State(region metasrv.RegionID) (kit.ReplicaState, bool) {
 	epoch, seq := r.end()
 	return kit.ReplicaState{
 		Region: region, ID: metasrv.ReplicaID(r.id), Table: r.table, LogEnd: kit.Position{Epoch: epoch, Seq: seq}, Damage: s.damageOf(r.region),
-		Assignment: kit.Assignment{Role: r.role, Demoted: r.demoted, Epoch: r.epoch, ConfVersion: r.conf, Config: r.config},
+		Role: r.role, Demoted: r.demoted, Epoch: r.epoch, ConfVersion: r.conf, Config: r.config,
 	}, true
 }
 

@@ -21,7 +21,7 @@ var plausibleLoad = statCorruption{"a high load", func(r *metasrvpb.HeartbeatReq
 // decisionsAfter returns the decisions of a balanced cluster in which misbehave runs, and the
 // problems that the checks have found. The cluster has one datanode more than the minimum.
 func decisionsAfter(t *testing.T, misbehave func(*scenario)) (decisions []*metasrvpb.Decision, problems []string) {
-	s := &schedule{latency: time.Millisecond, timeouts: defaults, loadWindow: 10 * time.Second, constraints: constraints{zones: []string{"a"}}}
+	s := &schedule{latency: time.Millisecond, timeouts: defaults, loadWindow: 10 * time.Second, zones: []string{"a"}}
 	problems = problemsOf(t, s, 4, func(_ *testing.T, c *scenario) {
 		c.table("t", 8, 1)
 		c.watchPlacement()

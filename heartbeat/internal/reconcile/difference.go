@@ -127,7 +127,7 @@ func newTableDiff(replicas reports.List, a *ComparisonResult, arrived time.Time)
 		case standing == Outdated && !replicas.HasMatched(i):
 			d.deniedLeaders = append(d.deniedLeaders, ReplicaRef(replicas[i]))
 			d.absent = append(d.absent, absentReplica{
-				Absence: Absence{Region: replicas[i].Region, Replica: replicas[i].Replica, Unled: replicas[i].LeaderEpoch}, since: arrived, firstNoticed: arrived,
+				Region: replicas[i].Region, Replica: replicas[i].Replica, Unled: replicas[i].LeaderEpoch, since: arrived, firstNoticed: arrived,
 			})
 		case standing == Refused:
 			d.deniedLeaders = append(d.deniedLeaders, ReplicaRef(replicas[i]))

@@ -69,7 +69,7 @@ func initialRoutes(view state.View) iter.Seq2[routeChange, error] {
 			if err == nil && record.Table.GetState() != metasrvpb.TableState_TABLE_STATE_PUBLIC {
 				continue
 			}
-			if !yield(routeChange{Change: router.Change{Revision: view.Revision(), Updated: &record}}, err) {
+			if !yield(routeChange{Revision: view.Revision(), Updated: &record}, err) {
 				return
 			}
 		}
@@ -88,7 +88,7 @@ func routeChanges(view state.View, r state.Revision) ([]routeChange, error) {
 			return nil, err
 		}
 		if before != nil && after != nil && before.GetPeer().GetAddr() != after.GetPeer().GetAddr() {
-			out = append(out, routeChange{Change: router.Change{Revision: r.Number}, readdressedNode: after.GetPeer()})
+			out = append(out, routeChange{Revision: r.Number, readdressedNode: after.GetPeer()})
 		}
 	}
 	return out, nil
