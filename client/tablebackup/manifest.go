@@ -127,11 +127,10 @@ func (f files) putManifest(ctx context.Context, b Backup) error {
 	if err != nil {
 		return err
 	}
+	// A json.Encoder would escape characters such as U+2028, and so invalidate the checksum.
+	file := fmt.Appendf(nil, `{"sha256":%q,"backup":%s}`+"\n", checksum(text), text)
 	var content bytes.Buffer
-	encoder := json.NewEncoder(&content)
-	encoder.SetEscapeHTML(false) // that would change the text after its checksum
-	encoder.SetIndent("", " ")
-	if err := encoder.Encode(manifestFile{checksum(text), text}); err != nil {
+	if err := json.Indent(&content, file, "", " "); err != nil {
 		return err
 	}
 	return f.put(ctx, b.manifestFile(), content.Bytes())
