@@ -102,10 +102,10 @@ func (l *loadGenerator) opFactory() (func(int) loadgen.Op, error) {
 	switch {
 	case l.target == "etcd" && l.op == "put":
 		method = "/etcdserverpb.KV/Put"
-		encoded, err = (&pb.PutRequest{Key: first, Value: loadgen.RandomValue(l.valueSize)}).Marshal()
+		encoded, err = proto.Marshal(&pb.PutRequest{Key: first, Value: loadgen.RandomValue(l.valueSize)})
 	case l.target == "etcd" && l.op == "range":
 		method, minSize = "/etcdserverpb.KV/Range", l.valueSize
-		encoded, err = (&pb.RangeRequest{Key: first}).Marshal()
+		encoded, err = proto.Marshal(&pb.RangeRequest{Key: first})
 	case l.target == "empty":
 		method = healthpb.Health_Check_FullMethodName
 		encoded, err = proto.Marshal(&healthpb.HealthCheckRequest{Service: string(first)})
