@@ -35,8 +35,13 @@ func (a *api) add(files *token.FileSet, pkg *types.Package, public bool) {
 		case *types.TypeName:
 			a.grpcTypes[qualified] = strings.HasSuffix(files.Position(o.Pos()).Filename, "_grpc.pb.go")
 			// Move the type into the merged package. Its types.Named points to this TypeName, so
-			// overwrite the TypeName in place.
-			*o = *types.NewTypeName(o.Pos(), a.merged, exportPrefix+qualified, o.Type())
+			// overwrite the TypeName in place. Only the types in the scope may have capitalized
+			// names, because apidiff looks them up there.
+			merged := qualified
+			if public && token.IsExported(name) {
+				merged = exportPrefix + qualified
+			}
+			*o = *types.NewTypeName(o.Pos(), a.merged, merged, o.Type())
 		case *types.Const:
 			object = types.NewConst(o.Pos(), a.merged, exportPrefix+qualified, o.Type(), o.Val())
 		case *types.Var:
