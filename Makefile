@@ -134,8 +134,7 @@ simulations: ## Run the tests that compute for long, such as simulated weeks of 
 tsdb-tests: ## Run the tests of the example database's SQL engine, protocols, store and tools
 	@$(call go-test,-suite tsdb-tests,-count=1)
 
-# In simulated time, timers that fire on two processors at once crash the race detector of Go 1.26
-# (golang/go#78156). It finds races on one processor, too.
+# The race detector finds races on one processor, too. Go 1.27 doesn't need -cpu 1 for simulated time.
 # Under the race detector, tests compute more than they wait. Too many at once miss their timeouts.
 .PHONY: race
 race: programs ## Run every test of all modules under the race detector (needs a C compiler)
