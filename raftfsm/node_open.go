@@ -132,6 +132,7 @@ func (n *Node) startRaft(c *raft.Config) error {
 		return fmt.Errorf("start raft on %s: %w", n.cfg.DataDir, err)
 	}
 	n.monitor.observeRaft()
+	n.elections.observeRaft()
 	n.elections.backoff.observeRaft()
 	n.group.trans.SetTerm(n.group.raft.CurrentTerm)
 	n.storage.store.SetIsLeaderFunc(func() bool { return n.group.raft.State() == raft.Leader })
