@@ -182,15 +182,23 @@ func (c *Client) sendAttempt(ctx context.Context, addr string, k *unaryCall) (se
 	defer release()
 	attemptCtx, cancel := c.attemptContext(ctx, k)
 	defer cancel()
-	attemptCtx, span := traceAttempt(attemptCtx, k.method, addr)
+	attemptCtx, abandon := context.WithCancelCause(attemptCtx)
+	defer abandon(nil)
+	if k.routingPolicy == targetLeader && k.retryPolicy != retryIfNotExecuted {
+		overdue := time.AfterFunc(overdueAfter, func() { c.cancelIfReplaced(attemptCtx, addr, abandon) })
+		defer overdue.Stop()
+	}
+	callCtx, span := traceAttempt(attemptCtx, k.method, addr)
 	defer func() { endSpan(span, err) }()
 	// gRPC fills in p when it assigns the request to a connection, so an empty p means "not sent".
 	var p peer.Peer
-	err = cc.Invoke(attemptCtx, k.method, c.buildRequest(k), k.reply, append(k.opts[:len(k.opts):len(k.opts)], grpc.Peer(&p))...)
+	err = cc.Invoke(callCtx, k.method, c.buildRequest(k), k.reply, append(k.opts[:len(k.opts):len(k.opts)], grpc.Peer(&p))...)
 	switch {
 	case err == nil:
 		c.redialIfMisrouted(addr, cc, responseHeader(k.reply))
 		return true, c.observeResponse(addr, k.reply)
+	case status.Code(err) == codes.Canceled && isLeaderChange(context.Cause(attemptCtx)):
+		err = context.Cause(attemptCtx)
 	case deadline.Reached(attemptCtx):
 		k.timeoutCount++
 	case Reason(err) == metasrv.ErrClusterMismatch.Reason:

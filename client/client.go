@@ -32,6 +32,7 @@ type Client struct {
 
 	wrongAddresses wrongAddressQueue
 	watches        openWatches
+	leaderChecks   leaderChecks
 
 	// baseCtx is cancelled by Close, which aborts all calls.
 	baseCtx context.Context

@@ -75,7 +75,8 @@ type Config struct {
 	// AttemptTimeout is the timeout of the first attempt of a call, which is also limited to half
 	// of the call's time. After a timeout, the client asks another member and doubles the timeout,
 	// so that slow calls succeed. Default 3 s. For a large request or response, it is the time
-	// without progress. A large request that has arrived gets 8 s more for each MiB.
+	// without progress. A large request that has arrived gets 8 s more for each MiB. An attempt
+	// at a silent metasrv leader ends earlier if another member has become the leader.
 	AttemptTimeout time.Duration
 	// MinBackoff is the initial backoff after no member could serve a call. It grows by a quarter
 	// with each retry. Jitter shortens each wait by up to half. Default 25 ms.

@@ -29,6 +29,11 @@
 // at their configured endpoints, so configure an endpoint for each of them, or one TCP load
 // balancer.
 //
+// If a call to the metasrv leader takes over 250 ms, the client probes that member. While the probe
+// gets no response, the client asks the other members who leads. The call moves as soon as another
+// member has become the leader, so a vanished machine costs little more than the election. A slow
+// call keeps its time. All calls share these requests, about ten a second at most.
+//
 // After a member has been silent, the client probes all other members at once, and prefers those
 // that respond. So a silent zone with several members costs a call only one timeout.
 // [Client.CheckWatches] moves watches away from a silent member.

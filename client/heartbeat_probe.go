@@ -12,17 +12,13 @@ import (
 // metasrv leader. The stream timeout is about as long as a lease, so waiting for it could cost the
 // node its lease. The node therefore asks other members for the leader before the timeout. It
 // reconnects only if they report a different leader.
+//
+// Unlike the checks of leader_check.go, these requests name the node. They show the other members
+// that the node can't reach the metasrv leader.
 
 // halfIntervalsBeforeLeaderCheck is how long a stream may be silent before the node asks other
 // members who leads. The unit is half a heartbeat interval.
 const halfIntervalsBeforeLeaderCheck = 3
-
-// leaderChangedError is the cause for cancelling an unresponsive stream after a leader change.
-type leaderChangedError struct{ leader string }
-
-func (e *leaderChangedError) Error() string {
-	return "the member doesn't respond, and the metasrv leader is now " + e.leader
-}
 
 // recordResponse sets the time of the last response to now.
 func (s *heartbeatStream) recordResponse() { s.lastResponse.Store(int64(time.Since(s.task.startedAt))) }
@@ -73,14 +69,7 @@ func (t *HeartbeatTask) askForLeader(ctx context.Context, except string, limit t
 func (t *HeartbeatTask) askMemberForLeader(ctx context.Context, member string, limit time.Duration) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	cc, release, err := t.client.conns.acquire(member)
-	if err != nil {
-		return "", err
-	}
-	defer release()
-	response, err := metasrvpb.NewHeartbeatClient(cc).AskLeader(ctx, &metasrvpb.AskLeaderRequest{
-		Header: &metasrvpb.RequestHeader{MemberId: t.cfg.Peer.GetId(), ClusterId: t.ClusterID()},
-	})
+	response, err := t.client.askLeader(ctx, member, &metasrvpb.RequestHeader{MemberId: t.cfg.Peer.GetId(), ClusterId: t.ClusterID()})
 	return response.GetLeader().GetAddr(), err
 }
 

@@ -102,7 +102,7 @@ func (t *HeartbeatTask) runStream(ctx context.Context, w *memberPicker, worker *
 	defer watchdog.Stop()
 	defer func() {
 		cause := context.Cause(ctx)
-		if _, elsewhere := errors.AsType[*leaderChangedError](cause); elsewhere || errors.Is(cause, errNoResponse) {
+		if isLeaderChange(cause) || errors.Is(cause, errNoResponse) {
 			err = cause
 		}
 	}()

@@ -346,12 +346,8 @@ func (t *HeartbeatTask) Run(ctx context.Context) error {
 		if final != nil {
 			return newError(metasrvpb.Heartbeat_Heartbeat_FullMethodName, final, nil)
 		}
-		elsewhere, replaced := errors.AsType[*leaderChangedError](err)
-		if replaced || v.noResponse {
+		if isLeaderChange(err) || v.noResponse {
 			t.markUnreachable(w.target)
-		}
-		if replaced {
-			v = retryDecision{action: followRedirect, leader: elsewhere.leader}
 		}
 		if v.action != followRedirect {
 			t.outage.logFailure(w.target, t.client.cfg.withTLSHint(err))

@@ -52,6 +52,8 @@ type addrHealth struct {
 	// responded is true if the last attempt got a response, and everResponded if any attempt did. A
 	// discovered address may never respond, for example if it is internal to a container network.
 	responded, everResponded bool
+	// member is the id of the member that responded last, or empty.
+	member string
 	// avoidUntil deprioritizes the address until this time, after a failure.
 	avoidUntil time.Time
 	// foreignUntil deprioritizes the address until this time, after another cluster responded
@@ -218,16 +220,21 @@ func (m *memberTracker) nearestAddr() string {
 	return m.nextAddrExceptLocked("")
 }
 
-// markResponded records a response from addr. It reports whether this is the client's first
-// response from any member.
-func (m *memberTracker) markResponded(addr string) (first bool) {
+// markResponded records a response from the member with the given id at addr.
+func (m *memberTracker) markResponded(addr, id string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	first, m.lastResponder = m.lastResponder == "", addr
-	if now := (addrHealth{responded: true, everResponded: true}); m.health[addr] != now {
+	m.lastResponder = addr
+	if now := (addrHealth{responded: true, everResponded: true, member: id}); m.health[addr] != now {
 		m.health[addr] = now
 	}
-	return first
+}
+
+// responderAt returns the id of the member that responded last at addr, or an empty string.
+func (m *memberTracker) responderAt(addr string) string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.health[addr].member
 }
 
 // markFailed records that the member at addr could not serve a call. silent means that it did not

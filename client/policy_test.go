@@ -297,7 +297,7 @@ func TestWalk(t *testing.T) {
 func TestMembersRotate(t *testing.T) {
 	ms := newMemberTracker(Config{Endpoints: []string{"a", "b"}})
 	ms.setDiscoveredMembers([]*metasrvpb.Member{{GrpcAddr: "b"}, {GrpcAddr: "c"}, {}, {GrpcAddr: "c"}, {GrpcAddr: "d"}}, memberListVersion{})
-	ms.markResponded("c")
+	ms.markResponded("c", "")
 	var got []string
 	for range 6 {
 		got = append(got, ms.nextAddrExcept(""))

@@ -30,6 +30,7 @@ const (
 
 // memberRefresher schedules refreshes of the cluster's member list.
 type memberRefresher struct {
+	started   sync.Once
 	mu        sync.Mutex
 	lastStart time.Time
 	timer     *time.Timer // nil before the first response of the cluster
@@ -54,12 +55,11 @@ func (r *memberRefresher) tryBegin(minPeriod time.Duration) bool {
 	return true
 }
 
-// start calls f now and then periodically, in the background. Only the first call of start has an
-// effect.
+// start calls f now and then periodically, in the background.
 func (r *memberRefresher) start(f func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.timer != nil || r.stopped {
+	if r.stopped {
 		return
 	}
 	period := initialRefreshPeriod
@@ -89,9 +89,8 @@ func (c *Client) observeResponse(member string, response any) error {
 	if err := c.identities.observe(member, response); err != nil {
 		return err
 	}
-	if c.members.markResponded(member) {
-		c.refresher.start(func() { c.refreshMembers(false) })
-	}
+	c.members.markResponded(member, responseHeader(response).GetMember())
+	c.refresher.started.Do(func() { c.refresher.start(func() { c.refreshMembers(false) }) })
 	if digest := responseHeader(response).GetMembersDigest(); digest != 0 && digest != c.refresher.digest.Load() {
 		if c.refresher.digest.Swap(digest) != 0 { // the initial refresh covers the first digest
 			c.refreshMembersFrom(member)
@@ -186,7 +185,7 @@ func (c *Client) fetchMembers(ctx context.Context, addr string) bool {
 		}
 		return false
 	}
-	c.members.markResponded(addr)
+	c.members.markResponded(addr, reply.GetHeader().GetMember())
 	if len(reply.GetMembers()) == 0 {
 		return false
 	}

@@ -46,6 +46,9 @@ func classifyError(err error) retryDecision {
 	if _, ok := errors.AsType[*otherClusterError](err); ok {
 		return retryDecision{action: skipForeignCluster}
 	}
+	if changed, ok := errors.AsType[*leaderChangedError](err); ok {
+		return retryDecision{action: followRedirect, leader: changed.leader, outcomeUnknown: true}
+	}
 	st, _ := status.FromError(err)
 	d := parseStatusDetails(st)
 	v := retryDecision{delay: d.retryDelay}
