@@ -12,6 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/internal/ports"
 	"github.com/metasrv/metasrv/internal/proc"
@@ -34,6 +36,8 @@ type Member struct {
 	Joins bool
 	// TLS has the files with which a client connects to the member. It is zero without TLS.
 	TLS client.TLSFiles
+	// DialOptions are the options with which a client connects to the member, or nil.
+	DialOptions []grpc.DialOption
 }
 
 // NewMember reserves loopback addresses for a member whose data folder is dir/id.
@@ -80,7 +84,7 @@ func (m *Member) Start(cmd *exec.Cmd, cfg proc.Config) error {
 
 // Status asks the member for its status, on a new connection.
 func (m *Member) Status(ctx context.Context) (*metasrvpb.StatusResponse, error) {
-	c, err := client.New(client.Config{Endpoints: []string{m.GRPC}, TLS: m.TLS})
+	c, err := client.New(client.Config{Endpoints: []string{m.GRPC}, TLS: m.TLS, DialOptions: m.DialOptions})
 	if err != nil {
 		return nil, err
 	}

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"syscall"
-	"testing"
 )
 
 // isolatedVariable is set in a process that Main has started.
@@ -22,7 +21,8 @@ var errNotIsolated = errors.New("TestMain doesn't call hosts.Main")
 // Main runs the tests in a new process, and returns its exit code. That process has an empty
 // network namespace, so no mistake in a test can reach the network of the machine. If the machine
 // refuses the namespace, Main runs the tests in this process, where Network.Add returns ErrRefused.
-func Main(m *testing.M) int {
+// m is a *testing.M, or the work of a benchmark program.
+func Main(m interface{ Run() int }) int {
 	if os.Getenv(isolatedVariable) != "" {
 		errNotIsolated = nil
 		return m.Run()

@@ -5,14 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -29,8 +27,6 @@ import (
 
 // clientAddr is where the client process of a zone serves, on its own host.
 const clientAddr = "127.0.0.1:4100"
-
-var zoneNames = []string{"a", "b", "c"}
 
 // layout describes a cluster.
 type layout struct {
@@ -94,7 +90,7 @@ func start(t *testing.T, l layout) *cluster {
 	var err error
 	c.dir, err = os.MkdirTemp("", "zones-")
 	c.must(err)
-	c.dataDir, err = os.MkdirTemp(memoryDir(), "zones-data-")
+	c.dataDir, err = os.MkdirTemp(MemoryDir(), "zones-data-")
 	c.must(err)
 	t.Cleanup(c.close)
 	if l.tls {
@@ -115,43 +111,21 @@ func start(t *testing.T, l layout) *cluster {
 	return c
 }
 
-// memoryDir returns a folder in memory, or "" if the machine has no large one. On a disk that
-// several clusters share, a slow sync would cause elections that the network is not to blame for.
-func memoryDir() string {
-	const dir, minFreeBytes = "/dev/shm", 2 << 30
-	var stat syscall.Statfs_t
-	if err := syscall.Statfs(dir, &stat); err != nil || stat.Bavail*uint64(stat.Bsize) < minFreeBytes {
-		return ""
-	}
-	return dir
-}
-
 func (c *cluster) addHosts() {
-	c.operator = c.addHost("operator", "")
-	for i := range c.layout.members {
-		id := fmt.Sprint("m", i+1)
-		host := c.addHost(id, zoneNames[i%len(zoneNames)])
-		m := localcluster.Member{ID: id, GRPC: host.Addr(3002), Raft: host.Addr(3003), HTTP: host.Addr(3004)}
-		c.members = append(c.members, &member{Member: m, host: host})
-	}
-	for i := range c.datanodes {
-		c.nodes = append(c.nodes, c.addHost(fmt.Sprint("datanode-", i+1), zoneNames[i%len(zoneNames)]))
-	}
-	for _, zone := range zoneNames {
-		c.clients[zone] = &zoneClient{host: c.addHost("client-"+zone, zone)}
-	}
-	c.net.Delay(c.net.Zones("a"), c.others("a"), c.roundTrip)
-	c.net.Delay(c.net.Zones("b"), c.net.Zones("c"), c.roundTrip)
-}
-
-func (c *cluster) addHost(name, zone string) *hosts.Host {
-	host, err := c.net.Add(name, zone)
+	topology, err := NewTopology(c.net, c.layout.members, c.datanodes, c.roundTrip)
 	if errors.Is(err, hosts.ErrRefused) {
 		fmt.Printf("skipped: %s, which needs root or user namespaces: %v\n", c.t.Name(), err)
 		c.t.SkipNow()
 	}
 	c.must(err)
-	return host
+	c.operator = topology.Operator
+	c.nodes = topology.Datanodes
+	for _, host := range topology.Members {
+		c.members = append(c.members, &member{Member: MemberOn(host), host: host})
+	}
+	for zone, host := range topology.Clients {
+		c.clients[zone] = &zoneClient{host: host}
+	}
 }
 
 // others returns the hosts of the two other zones.
@@ -168,8 +142,7 @@ func (c *cluster) endpoints() (addrs []string) {
 
 // connect makes the operator's client.
 func (c *cluster) connect() {
-	dial := func(ctx context.Context, addr string) (net.Conn, error) { return c.operator.Dial(ctx, "tcp", addr) }
-	cfg := client.Config{Endpoints: c.endpoints(), TLS: c.certificate(c.operator), DialOptions: []grpc.DialOption{grpc.WithContextDialer(dial)}}
+	cfg := client.Config{Endpoints: c.endpoints(), TLS: c.certificate(c.operator), DialOptions: []grpc.DialOption{DialFrom(c.operator)}}
 	if !c.tls {
 		cfg.DialOptions = append(cfg.DialOptions, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	}

@@ -37,14 +37,10 @@ func (c *cluster) startDatabase() {
 
 func (c *cluster) startDatanode(host *hosts.Host, id int) {
 	dir := filepath.Join(c.dataDir, host.Name)
-	addr := host.Addr(4001)
-	var cmd *exec.Cmd
+	cmd := DatanodeCommand(program("kv"), host, id, dir, c.clientFlags(host)...)
 	if c.tsdb {
-		cmd = exec.Command(program("tsdb"), "datanode", "--node-id", fmt.Sprint(id), "--listen", addr, "--data-dir", dir, "--zone", host.Zone, "--insecure")
-		cmd.Args = append(cmd.Args, c.clientFlags(host)...)
-	} else {
-		cmd = exec.Command(program("kv"), c.clientFlags(host)...)
-		cmd.Args = append(cmd.Args, "-id", fmt.Sprint(id), "-addr", addr, "-dir", dir, "-labels", "zone="+host.Zone, "serve")
+		cmd = exec.Command(program("tsdb"), "datanode", "--node-id", fmt.Sprint(id), "--listen", host.Addr(4001), "--data-dir", dir, "--zone", host.Zone)
+		cmd.Args = append(append(cmd.Args, "--insecure"), c.clientFlags(host)...)
 	}
 	c.run(host, host.Name, cmd)
 }
