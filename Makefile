@@ -627,6 +627,15 @@ bench-kit: bench-tools pebble ## Compare examples/pebble with etcd (DURATION=10s
 	$(BIN)/bench kit -metasrv $(BIN)/metasrv -etcd $(BIN)/etcd -program $(BIN)/pebble -kv $(BIN)/kv \
 	  -duration $(DURATION) -rounds $(ROUNDS) -clients $(CLIENTS) -only '$(ONLY)' $(KIT_FLAGS)
 
+# BUILD is a folder with metasrv and kv of another build. The client library is always this tree's.
+.PHONY: bench-zones
+bench-zones: DURATION = 2s
+bench-zones: ROUNDS = 5
+bench-zones: RTT = 2ms,30ms,80ms
+bench-zones: bench-tools ## Print latencies between three zones beside etcd's (RTT=2ms,30ms,80ms ONLY=put-1,vanish DURATION=2s ROUNDS=5 BUILD=folder)
+	$(GO) build -o $(BIN)/ ./examples/kv
+	$(BIN)/bench zones -bin $(or $(BUILD),$(BIN)) -etcd $(BIN)/etcd -round-trips $(RTT) -duration $(DURATION) -rounds $(ROUNDS) -only '$(ONLY)'
+
 .PHONY: bench-shared-storage
 bench-shared-storage: ## Measure the latency of a write on an S3 server, and its requests to the store (needs MINIO)
 	@$(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/metasrv ./examples/kv

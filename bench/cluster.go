@@ -4,10 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
+	"slices"
 	"time"
 
+	"google.golang.org/grpc"
+
+	"github.com/metasrv/metasrv/internal/devtools/zones"
 	"github.com/metasrv/metasrv/internal/loadgen"
 	"github.com/metasrv/metasrv/internal/localcluster"
 	"github.com/metasrv/metasrv/internal/proc"
@@ -25,10 +31,21 @@ type storeDriver interface {
 	leads(ctx context.Context, member *localcluster.Member) bool
 	// runWorkload runs the workload l against the cluster, in a separate load generator process.
 	runWorkload(ctx context.Context, c *cluster, l workload) (*loadgen.Report, error)
-	// newKeyWriter returns put, which writes one key through the store's client library, and end,
-	// which closes the client.
-	newKeyWriter(c *cluster) (put func(context.Context) error, end func(), err error)
+	// connect returns a client on the store's own library. options may be empty.
+	connect(endpoints []string, options ...grpc.DialOption) (*storeClient, error)
 }
+
+// storeClient makes requests of a store. A request that the store lacks is nil.
+type storeClient struct {
+	io.Closer
+	// get is a linearizable read. route gets the route of the kit's table, and write writes a row.
+	put, get, route, write requestFunc
+}
+
+type requestFunc func(ctx context.Context, key string) error
+
+// smallValue is the value that a storeClient writes.
+var smallValue = incompressible(0, 100)
 
 // workload holds the parameters of one benchmark workload.
 type workload struct {
@@ -57,15 +74,20 @@ type cluster struct {
 	// cores is the CPU limit of each member. 0 means no limit.
 	cores   float64
 	members []*localcluster.Member
+	// topology has the hosts of the members. It is nil if they run on loopback.
+	topology *zones.Topology
 	// client and peers have the client address and the Peer of each initial member.
 	client, peers []string
 }
 
 // newCluster starts a cluster in a new folder in dir, and waits until the cluster is ready.
 func newCluster(ctx context.Context, k storeDriver, dir string, cores float64) (*cluster, error) {
-	c := &cluster{storeDriver: k, cores: cores}
+	return startCluster(ctx, &cluster{storeDriver: k, cores: cores}, dir)
+}
+
+func startCluster(ctx context.Context, c *cluster, dir string) (*cluster, error) {
 	var err error
-	if c.dir, err = os.MkdirTemp(dir, k.name()+"-"); err != nil {
+	if c.dir, err = os.MkdirTemp(dir, c.name()+"-"); err != nil {
 		return nil, err
 	}
 	for range clusterSize {
@@ -89,6 +111,13 @@ func newCluster(ctx context.Context, k storeDriver, dir string, cores float64) (
 
 // newMember chooses the id, the addresses and the folder of a further member.
 func (c *cluster) newMember() (*localcluster.Member, error) {
+	if c.topology != nil {
+		m := zones.MemberOn(c.topology.Members[len(c.members)])
+		m.Dir = filepath.Join(c.dir, m.ID)
+		m.DialOptions = dialFrom(c.topology.Operator)
+		c.members = append(c.members, &m)
+		return &m, nil
+	}
 	m, err := localcluster.NewMember(c.dir, fmt.Sprint("m", len(c.members)+1))
 	if err != nil {
 		return nil, err
@@ -99,7 +128,12 @@ func (c *cluster) newMember() (*localcluster.Member, error) {
 }
 
 func (c *cluster) startMember(m *localcluster.Member) error {
-	if err := m.Start(c.memberCommand(c, m), proc.Config{}); err != nil {
+	cmd := c.memberCommand(c, m)
+	var cfg proc.Config
+	if c.topology != nil {
+		cfg.Start = func() error { return c.topology.Members[slices.Index(c.members, m)].Start(cmd) }
+	}
+	if err := m.Start(cmd, cfg); err != nil {
 		return err
 	}
 	if c.cores > 0 {

@@ -4,4 +4,5 @@
 //
 // `make bench-etcd` builds everything and runs it. docs/performance.md explains the measurements.
 // `make bench-kit` runs "bench kit", which compares datanodes on package replicated with etcd.
+// `make bench-zones` runs "bench zones", which compares latencies between three distant zones.
 package main

@@ -10,6 +10,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"google.golang.org/grpc"
 
 	"github.com/metasrv/metasrv/internal/loadgen"
 	"github.com/metasrv/metasrv/internal/localcluster"
@@ -28,12 +29,12 @@ func (e etcdDriver) memberCommand(c *cluster, m *localcluster.Member) *exec.Cmd 
 		"--initial-cluster", peerURLs, "--initial-cluster-state", "new")
 }
 
-func etcdClient(endpoints []string) (*clientv3.Client, error) {
-	return clientv3.New(clientv3.Config{Endpoints: endpoints, DialTimeout: 2 * time.Second, Logger: zap.NewNop()})
+func etcdClient(endpoints []string, options ...grpc.DialOption) (*clientv3.Client, error) {
+	return clientv3.New(clientv3.Config{Endpoints: endpoints, DialTimeout: 2 * time.Second, Logger: zap.NewNop(), DialOptions: options})
 }
 
 func (etcdDriver) leads(ctx context.Context, m *localcluster.Member) bool {
-	cl, err := etcdClient([]string{m.GRPC})
+	cl, err := etcdClient([]string{m.GRPC}, m.DialOptions...)
 	if err != nil {
 		return false
 	}
@@ -65,14 +66,12 @@ func runLoadProcess(ctx context.Context, target, addr string, l workload) (*load
 		"-rate", fmt.Sprint(l.rate), fmt.Sprintf("-sequential=%v", l.sequential)), nil)
 }
 
-func (etcdDriver) newKeyWriter(c *cluster) (func(context.Context) error, func(), error) {
-	cl, err := etcdClient(c.client)
+func (etcdDriver) connect(endpoints []string, options ...grpc.DialOption) (*storeClient, error) {
+	cl, err := etcdClient(endpoints, options...)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	put := func(ctx context.Context) error {
-		_, err := cl.Put(ctx, "bench/failover", "value")
-		return err
-	}
-	return put, func() { _ = cl.Close() }, nil
+	put := func(ctx context.Context, key string) error { return errorOf(cl.Put(ctx, key, string(smallValue))) }
+	get := func(ctx context.Context, key string) error { return errorOf(cl.Get(ctx, key)) }
+	return &storeClient{Closer: cl, put: put, get: get, write: put}, nil
 }

@@ -12,7 +12,12 @@ import (
 	"strings"
 	"sync"
 
+	"google.golang.org/grpc"
+
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/datanode/replicated"
+	"github.com/metasrv/metasrv/client/frontend"
+	"github.com/metasrv/metasrv/internal/devtools/kitcluster"
 	"github.com/metasrv/metasrv/internal/loadgen"
 	"github.com/metasrv/metasrv/internal/localcluster"
 	"github.com/metasrv/metasrv/internal/proc"
@@ -98,14 +103,27 @@ func runLoadCommand(cmd *exec.Cmd, triggers map[string]func()) (*loadgen.Report,
 	return r, nil
 }
 
-func (m metasrvDriver) newKeyWriter(c *cluster) (func(context.Context) error, func(), error) {
-	cl, err := client.New(client.Config{Endpoints: c.client})
+// connect returns a client that reads at its first endpoint.
+func (metasrvDriver) connect(endpoints []string, options ...grpc.DialOption) (*storeClient, error) {
+	db, err := replicated.NewClient(client.Config{Endpoints: endpoints, ReadFrom: client.ReadFromNearest, DialOptions: options}, options...)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	put := func(ctx context.Context) error {
-		_, err := cl.Store().Put(ctx, &metasrvpb.PutRequest{Key: []byte("bench/failover"), Value: []byte("value")})
-		return err
-	}
-	return put, func() { cl.Close() }, nil
+	table := frontend.TableName(kitcluster.Table)
+	route := &metasrvpb.RouteRequest{TableNames: []*metasrvpb.TableName{{CatalogName: table.Catalog, SchemaName: table.Schema, TableName: table.Table}}}
+	return &storeClient{
+		Closer: db,
+		put: func(ctx context.Context, key string) error {
+			return errorOf(db.Metasrv().Store().Put(ctx, &metasrvpb.PutRequest{Key: []byte(key), Value: smallValue}))
+		},
+		get: func(ctx context.Context, key string) error {
+			return errorOf(db.Metasrv().Store().Range(ctx, &metasrvpb.RangeRequest{Key: []byte(key)}))
+		},
+		route: func(ctx context.Context, _ string) error { return errorOf(db.Metasrv().Router().Route(ctx, route)) },
+		write: func(ctx context.Context, key string) error {
+			return errorOf(db.Write(ctx, kitcluster.Table, key, smallValue))
+		},
+	}, nil
 }
+
+func errorOf[T any](_ T, err error) error { return err }

@@ -19,16 +19,16 @@ const attemptTimeout = 250 * time.Millisecond
 // measureFailoverTimes repeatedly kills the leader of c while one client writes. It returns the
 // time from each kill to the next acknowledged write.
 func measureFailoverTimes(ctx context.Context, c *cluster, runs int) ([]time.Duration, error) {
-	put, end, err := c.newKeyWriter(c)
+	cl, err := c.connect(c.client)
 	if err != nil {
 		return nil, err
 	}
-	defer end()
+	defer cl.Close()
 	var writer sync.WaitGroup
 	defer writer.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	w := &steadyWriter{put: put, acknowledged: make(chan time.Time, 1)}
+	w := &steadyWriter{put: cl.put, acknowledged: make(chan time.Time, 1)}
 	writer.Go(func() { w.run(ctx) })
 	var took []time.Duration
 	for range runs {
@@ -43,7 +43,7 @@ func measureFailoverTimes(ctx context.Context, c *cluster, runs int) ([]time.Dur
 
 // steadyWriter writes one key in a loop, to detect when writes resume after a failover.
 type steadyWriter struct {
-	put   func(context.Context) error
+	put   requestFunc
 	count atomic.Uint64
 	// waiting is set while failover waits for the next acknowledgement.
 	waiting      atomic.Bool
@@ -53,7 +53,7 @@ type steadyWriter struct {
 func (w *steadyWriter) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
-		err := w.put(attempt)
+		err := w.put(attempt, "bench/failover")
 		cancel()
 		if err != nil {
 			loadgen.Sleep(ctx, time.Millisecond)
