@@ -622,9 +622,10 @@ bench-etcd: bench-tools ## Compare with etcd (DURATION=60s ROUNDS=2 CLIENTS=1,64
 .PHONY: bench-kit
 bench-kit: DURATION = 10s
 bench-kit: ROUNDS = 3
-bench-kit: bench-tools pebble ## Compare examples/pebble with etcd (DURATION=10s ROUNDS=3 CLIENTS=1,64,256 ONLY=put,regions,cost,large,wide,limits)
+bench-kit: bench-tools pebble ## Compare the kit with etcd and dragonboat (DURATION=10s ROUNDS=3 CLIENTS=1,64,256 ONLY=put,dragonboat,regions,cost,large,wide,limits)
 	$(GO) build -o $(BIN)/ ./examples/kv
-	$(BIN)/bench kit -metasrv $(BIN)/metasrv -etcd $(BIN)/etcd -program $(BIN)/pebble -kv $(BIN)/kv \
+	$(GO) build -C bench -o $(BIN)/dragonmap ./internal/dragonmap/node
+	$(BIN)/bench kit -metasrv $(BIN)/metasrv -etcd $(BIN)/etcd -program $(BIN)/pebble -kv $(BIN)/kv -dragonmap $(BIN)/dragonmap \
 	  -duration $(DURATION) -rounds $(ROUNDS) -clients $(CLIENTS) -only '$(ONLY)' $(KIT_FLAGS)
 
 # BUILD is a folder with metasrv and kv of another build. The client library is always this tree's.

@@ -182,6 +182,23 @@ func (c *cluster) awaitLeader(ctx context.Context) (int, error) {
 	return i, nil
 }
 
+// retry calls f until it succeeds, one of the processes has exited, or leaderWaitTimeout is over.
+func retry(ctx context.Context, processes []*proc.Process, f func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, leaderWaitTimeout)
+	defer cancel()
+	for {
+		err := f(ctx)
+		if err == nil || !loadgen.Sleep(ctx, 100*time.Millisecond) {
+			return err
+		}
+		for _, p := range processes {
+			if exit := p.CheckRunning(); exit != nil {
+				return errors.Join(err, exit)
+			}
+		}
+	}
+}
+
 // pids returns the process ids of the members.
 func (c *cluster) pids() []int {
 	var pids []int

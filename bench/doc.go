@@ -3,6 +3,7 @@
 // work on the machine affects both. The program prints one line for each measurement.
 //
 // `make bench-etcd` builds everything and runs it. docs/performance.md explains the measurements.
-// `make bench-kit` runs "bench kit", which compares datanodes on package replicated with etcd.
+// `make bench-kit` runs "bench kit", which compares datanodes on package replicated with etcd
+// and dragonboat.
 // `make bench-zones` runs "bench zones", which compares latencies between three distant zones.
 package main

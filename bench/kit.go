@@ -25,6 +25,8 @@ type kitComparison struct {
 	manyRegions   uint
 	wideRegions   uint
 	largeMB       uint64
+
+	dragonmap, dragonboatFlags string
 }
 
 func runKitComparison(ctx context.Context, args []string, out io.Writer) error {
@@ -33,12 +35,14 @@ func runKitComparison(ctx context.Context, args []string, out io.Writer) error {
 	f.StringVar(&c.metasrv, "metasrv", "metasrv", "the server")
 	f.StringVar(&c.etcd, "etcd", "etcd", "the server to compare with")
 	f.StringVar(&c.program, "program", "pebble", "the datanode, with the command line of examples/kv")
-	f.StringVar(&c.kv, "kv", "kv", "a second datanode for the measurement cost; empty: none")
-	f.StringVar(&c.only, "only", "", "measurements, separated by commas: put, regions, cost, large, wide, limits; empty: all")
+	f.StringVar(&c.kv, "kv", "kv", "the datanode of the measurement dragonboat, and a second one for cost; empty: none")
+	f.StringVar(&c.dragonmap, "dragonmap", "dragonmap", "the node of the map on dragonboat")
+	f.StringVar(&c.dragonboatFlags, "dragonboat-flags", "", "its flags; commas separate settings to compare, such as '-workers=1,-tan -workers=8'")
+	f.StringVar(&c.only, "only", "", "measurements, separated by commas: put, dragonboat, regions, cost, large, wide, limits; empty: all")
 	f.DurationVar(&c.duration, "duration", 10*time.Second, "time of a measurement")
 	f.DurationVar(&c.warmup, "warmup", 2*time.Second, "load before it")
 	f.IntVar(&c.rounds, "rounds", 3, "how often each store is measured, in turn")
-	f.StringVar(&c.clients, "clients", "1,64,256", "clients of the measurement put")
+	f.StringVar(&c.clients, "clients", "1,64,256", "clients of the measurements put and dragonboat")
 	f.StringVar(&c.etcdEndpoints, "etcd-endpoints", "all,leader", "the members that etcd's clients call: all, leader, or both with a comma")
 	f.Uint64Var(&c.keys, "keys", 200_000, "different keys")
 	f.IntVar(&c.valueSize, "value-size", 100, "bytes of a value")
@@ -52,8 +56,8 @@ func runKitComparison(ctx context.Context, args []string, out io.Writer) error {
 		return errors.New("-duration, -rounds, -keys, -value-size, -regions, -wide-regions and -large-mb must be positive")
 	}
 	return c.run(ctx, []measurement{
-		{"put", c.compareWithEtcd}, {"regions", c.compareRegions}, {"cost", c.measureCost}, {"large", c.measureLargeRegion}, {"wide", c.measureWideTable},
-		{"limits", c.measureLimits},
+		{"put", c.compareWithEtcd}, {"dragonboat", c.compareWithDragonboat}, {"regions", c.compareRegions}, {"cost", c.measureCost},
+		{"large", c.measureLargeRegion}, {"wide", c.measureWideTable}, {"limits", c.measureLimits},
 	})
 }
 

@@ -82,12 +82,12 @@ func (z *zonesCluster) startTable(ctx context.Context) (err error) {
 	table := frontend.KeyValueTable(kitcluster.Table, 1, kitcluster.Size)
 	table.MinInSyncReplicas = 2
 	// The creation fails until all datanodes have registered.
-	return z.retry(ctx, func(ctx context.Context) error { return z.operator.CreateTable(ctx, table) })
+	return retry(ctx, z.datanodes, func(ctx context.Context) error { return z.operator.CreateTable(ctx, table) })
 }
 
 // awaitRegionLeader waits until all replicas are in sync, and returns the host of their leader.
 func (z *zonesCluster) awaitRegionLeader(ctx context.Context) (host *hosts.Host, err error) {
-	err = z.retry(ctx, func(ctx context.Context) error {
+	err = retry(ctx, z.datanodes, func(ctx context.Context) error {
 		response, err := z.operator.Metasrv().ListRegions(ctx, &metasrvpb.ListRegionsRequest{})
 		if err != nil {
 			return err
@@ -106,23 +106,6 @@ func (z *zonesCluster) awaitRegionLeader(ctx context.Context) (host *hosts.Host,
 		return errors.New("the region has no leader")
 	})
 	return host, err
-}
-
-// retry calls f until it succeeds, a datanode has exited, or leaderWaitTimeout is over.
-func (z *zonesCluster) retry(ctx context.Context, f func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, leaderWaitTimeout)
-	defer cancel()
-	for {
-		err := f(ctx)
-		if err == nil || !loadgen.Sleep(ctx, 100*time.Millisecond) {
-			return err
-		}
-		for _, p := range z.datanodes {
-			if exit := p.CheckRunning(); exit != nil {
-				return errors.Join(err, exit)
-			}
-		}
-	}
 }
 
 func (z *zonesCluster) close() {

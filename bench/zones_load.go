@@ -65,7 +65,7 @@ func (l zonesLoad) measure(ctx context.Context, z *zonesCluster) (latency, error
 		return latency{}, nil
 	}
 	// The first request connects, and fetches the route.
-	if err := z.retry(ctx, func(ctx context.Context) error { return errors.Join(writer.put(ctx, "k0"), request(ctx, "k0")) }); err != nil {
+	if err := retry(ctx, z.datanodes, func(ctx context.Context) error { return errors.Join(writer.put(ctx, "k0"), request(ctx, "k0")) }); err != nil {
 		return latency{}, err
 	}
 	result, err := l.run(ctx, z, writer.put, request)
