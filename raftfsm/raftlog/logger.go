@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -69,6 +70,8 @@ func (l *Logger) Log(level hclog.Level, msg string, args ...any) {
 		to = slog.LevelDebug // an empty member gets a snapshot
 	case msg == "pipelining replication", msg == "aborting pipeline replication":
 		to = slog.LevelDebug
+	case (msg == "failed to decode incoming command" || msg == "failed to flush response") && hasResetError(args):
+		to = slog.LevelDebug // the leader has closed a pipeline with requests in flight
 	case msg == "entering leader state":
 		l.absent.markLeaderSeen()
 	case msg == "failed to make requestVote RPC" && !hasTLSError(args):
@@ -100,6 +103,15 @@ func hasTLSError(args []any) bool {
 	return slices.ContainsFunc(args, func(arg any) bool {
 		err, is := arg.(error)
 		return is && peernet.IsTLSError(err)
+	})
+}
+
+// hasResetError reports whether args contain the error for a connection that the other side has
+// closed without reading all data.
+func hasResetError(args []any) bool {
+	return slices.ContainsFunc(args, func(arg any) bool {
+		err, is := arg.(error)
+		return is && (errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE))
 	})
 }
 

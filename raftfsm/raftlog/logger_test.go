@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -27,6 +28,9 @@ func TestRaftLogLines(t *testing.T) {
 		{func() { logger.Error("failed", "error", "disk") }, `level=ERROR msg="raft: failed" peer=b error=disk`},
 		{func() { logger.Info("took", "from", hclog.Fmt("%d of %d", 1, 2)) }, `level=INFO msg="raft: took" peer=b from="1 of 2"`},
 		{func() { logger.Error("failed to heartbeat to", "error", transport.ErrDeposed) }, "level=DEBUG"},
+		{func() { logger.Error("failed to pipeline appendEntries", "error", raft.ErrPipelineShutdown) }, "level=DEBUG"},
+		{func() { logger.Error("failed to flush response", "error", syscall.EPIPE) }, "level=DEBUG"},
+		{func() { logger.Error("failed to decode incoming command", "error", "bad byte") }, "level=ERROR"},
 		{func() { logger.Warn("heartbeat timeout reached, starting election", "last-leader-id", "") }, "level=INFO"},
 		{func() { logger.Warn("heartbeat timeout reached, starting election", "last-leader-id", "a") }, "level=WARN"},
 	} {

@@ -107,7 +107,7 @@ func (p *pipeline) AppendEntries(req *raft.AppendEntriesRequest, _ *raft.AppendE
 			break
 		}
 	}
-	return nil, nil //nolint:nilnil // raft ignores the future
+	return nil, nil
 }
 
 // sendEntries sends req once its bytes fit into the window, and then waits for room for another
