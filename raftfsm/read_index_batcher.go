@@ -14,7 +14,7 @@ import (
 
 const (
 	// roundsPerRoundTrip is how many rounds may begin in one round trip of the network.
-	roundsPerRoundTrip = 8
+	roundsPerRoundTrip = 16
 	// maxRounds limits the rounds in progress, and so the connections to each member. A round may
 	// take two round trips.
 	maxRounds = 2 * roundsPerRoundTrip
