@@ -278,15 +278,7 @@ func (n *Node[R]) Read(ctx context.Context, route *Route, read func(r R) (bytes 
 	if err := admitRead(n.limiterUnlessUnthrottled(ctx, route), route); err != nil {
 		return err
 	}
-	return n.manager.Read(ctx, route, func() error {
-		return n.store.use(route, func(s *storedReplica[R]) error {
-			bytes, err := read(s.replica)
-			if bytes > 0 {
-				s.units.Read(bytes)
-			}
-			return err
-		})
-	})
+	return n.manager.Read(ctx, route, func() error { return n.store.read(route, read) })
 }
 
 // Follow runs a request of Replica.CatchUp on the follower, unless its sender has been replaced.

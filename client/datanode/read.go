@@ -1,6 +1,7 @@
 package datanode
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -19,12 +20,8 @@ func (m *Manager) Read(ctx context.Context, route *Route, read func() error) err
 	}
 	// read may see a write that is still being stored. An error, such as "not found", may show it
 	// too.
-	readErr, last := read(), uint64(0)
-	err = m.withStorage(ctx, l.region.id, func(_ *region, state ReplicaState) error {
-		m.recordRead(state, readErr)
-		last = state.LogEnd.Seq
-		return state.checkSchema(route.GetSchemaVersion())
-	})
+	readErr := read()
+	last, err := m.finishRead(ctx, l, route, readErr)
 	if err != nil {
 		return err
 	}
@@ -32,6 +29,60 @@ func (m *Manager) Read(ctx context.Context, route *Route, read func() error) err
 		return err
 	}
 	return readErr
+}
+
+// readCommitted is like Node.ReadCommitted.
+func (m *Manager) readCommitted(ctx context.Context, route *Route, read func(committed Position) error) error {
+	l, err := m.leadershipFor(ctx, route)
+	if err != nil {
+		return err
+	}
+	if err := l.await(ctx, leader.BeforeRead()); err != nil {
+		return err
+	}
+	l.mu.Lock()
+	acknowledged := Position(l.core.LastAcknowledged())
+	l.mu.Unlock()
+	// This waits only while the entries of earlier leaders are not committed.
+	if err := l.await(ctx, leader.AfterRead(acknowledged.Seq)); err != nil {
+		return err
+	}
+	readErr := read(acknowledged)
+	_, err = m.finishRead(ctx, l, route, readErr)
+	return cmp.Or(err, readErr)
+}
+
+// finishRead records the result of a read, and checks that its schema is still valid. It returns
+// the last entry that the read can have seen.
+func (m *Manager) finishRead(ctx context.Context, l *leadership, route *Route, readErr error) (last uint64, err error) {
+	err = m.withStorage(ctx, l.region.id, func(_ *region, state ReplicaState) error {
+		m.recordRead(state, readErr)
+		last = state.LogEnd.Seq
+		return state.checkSchema(route.GetSchemaVersion())
+	})
+	return last, err
+}
+
+// ReadCommitted is like Read for a replica whose state has only committed entries, so it doesn't
+// wait for the writes in flight. read must see the log up to committed, and no uncommitted entry.
+func (n *Node[R]) ReadCommitted(ctx context.Context, route *Route, read func(r R, committed Position) (bytes int, err error)) error {
+	if err := admitRead(n.limiterUnlessUnthrottled(ctx, route), route); err != nil {
+		return err
+	}
+	return n.manager.readCommitted(ctx, route, func(committed Position) error {
+		return n.store.read(route, func(r R) (int, error) { return read(r, committed) })
+	})
+}
+
+// read calls read for the replica of route, and counts its bytes as load.
+func (s *folderStore[R]) read(route *Route, read func(r R) (bytes int, err error)) error {
+	return s.use(route, func(stored *storedReplica[R]) error {
+		bytes, err := read(stored.replica)
+		if bytes > 0 {
+			stored.units.Read(bytes)
+		}
+		return err
+	})
 }
 
 // ReadIndex confirms that route names the region's leader, and returns the last entry that may have

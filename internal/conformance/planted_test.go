@@ -44,7 +44,7 @@ var basicFaults = map[string]fault{
 
 var strictFaults = map[string]fault{
 	"repeats retries":            {API, "retry", "replicated/progress.go", "p.isRetry(e, entries[:i])", "i < 0"},
-	"dirty reads":                {InSync, "dirty-read", leaderRules + "read.go", "return l.awaitFollowers(r, now, replicationTimeout, r.hasLog)", "return nil"},
+	"dirty reads":                {InSync, "dirty-read", "read.go", "read(acknowledged)", "read(m.state(l.region.id).LogEnd)"},
 	"skips joining followers":    {CatchUp, "join", leaderRules + "follower.go", "f.config.GetInSync() || f.joining }", "f.config.GetInSync() }"},
 	"leads on an old disk":       {CatchUp, "old-disk", leaderRules + "follower.go", "case end > r.LogEnd:", "case false:"},
 	"trusts restarted followers": {Lease, "lease-free", leaderRules + "lease.go", "f.incarnation != f.trustedIncarnation || ", ""},
@@ -54,8 +54,8 @@ var strictFaults = map[string]fault{
 	"ignores overwrites":         {API, "overwrite", kvStore, "} else {", "} else if s[key] == nil {"},
 	"loses some writes":          {API, "history", kvStore, "} else {", "} else if s[key] == nil || value[len(value)-1] != '7' {"},
 	"follower reads": {
-		Route, "read-route", "read.go", "read func() error) error {\n",
-		"read func() error) error {\nif s, err := m.Lookup(route); err == nil && !s.Leads() && s.Epoch == route.GetLeaderEpoch() { return read() }\n",
+		Route, "read-route", "read.go", "Position) error) error {\n",
+		"Position) error) error {\nif s, err := m.Lookup(route); err == nil && !s.Leads() && s.Epoch == route.GetLeaderEpoch() { return read(s.LogEnd) }\n",
 	},
 	// The early snapshots are right, so only a transfer shows the fault before the last restart.
 	"empty snapshots": {

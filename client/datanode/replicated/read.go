@@ -20,8 +20,9 @@ func (s *service) catchUpForRead(ctx context.Context, route *datanode.Route) (r 
 	if err := s.logSchema(ctx, route); err != nil {
 		return nil, end, err
 	}
-	err = s.node.Read(ctx, route, func(found *replica) (int, error) {
-		r, end = found, found.LogEnd()
+	err = s.node.ReadCommitted(ctx, route, func(found *replica, committed datanode.Position) (int, error) {
+		r = found
+		end = committed
 		return 0, nil
 	})
 	if err == nil {

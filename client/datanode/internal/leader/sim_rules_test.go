@@ -92,8 +92,12 @@ func (s *simulation) clientRead(n *node) {
 	}
 	check := s.beginRead(l)
 	var seen entries
+	onlyCommitted := s.chance(50)
 	l.read(func() uint64 {
 		seen = n.log
+		if onlyCommitted {
+			seen = seen[:l.LastAcknowledged().Seq]
+		}
 		return seen.end().Seq
 	}, func(err error) {
 		if err == nil {

@@ -633,6 +633,16 @@ inline ReadLog(r) {
   }
 }
 
+/* The read sees only the entries that may have been acknowledged. */
+inline ReadCommitted(r) {
+  d_step {
+    read.stage == CONFIRMED && read.at == r ->
+    step(ReadCommitted, r);
+    read.stage = WAITING;
+    read.length = leader[r].committed
+  }
+}
+
 /* The read returns once the required followers have all that it has seen. */
 inline EndRead(r) {
   d_step {
@@ -944,6 +954,7 @@ end:
   :: BeginRead(r)
   :: ConfirmRead(r)
   :: ReadLog(r)
+  :: ReadCommitted(r)
   :: EndRead(r)
   :: RequestChange(r, ONLY(r))
   :: RequestChange(r, FIRST(3))
