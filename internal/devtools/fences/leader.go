@@ -23,6 +23,11 @@ var rareLeaderChecks = []safetyCheck{
 		original: "|| len(forks) == 0", mutated: "|| true",
 	},
 	{
+		name:   "an exclusive request waits until the pipeline has drained",
+		module: ".", file: leaderRules + "follower.go", pkg: "./" + leaderRules, test: "TestTranscripts",
+		original: " || f.pipeline.inFlight > 0", mutated: "",
+	},
+	{
 		name:   "a leader without a lease verifies no log",
 		module: ".", file: leaderRules + "fork.go", pkg: "./" + leaderRules, test: "TestFollowerOnAnOldDiskMeetsAReplacedLeader",
 		original: "case !f.verifies:", mutated: "case false:",

@@ -12,6 +12,8 @@ type host interface {
 	later(task func())
 	// send begins a request to f, which driver.receive must end.
 	send(f *Follower)
+	// sendBatch begins a pipelined request to f, which driver.receiveBatch must end.
+	sendBatch(f *Follower, b *Batch)
 	// handle acts on the parts of out that the driver leaves.
 	handle(out Output)
 }
@@ -49,6 +51,10 @@ func (d *driver) flush() {
 }
 
 func (d *driver) wake(f *Follower) {
+	if f.IsPipelined() {
+		d.beginBatch(f)
+		return
+	}
 	if d.busy[f] {
 		return
 	}
@@ -59,6 +65,20 @@ func (d *driver) wake(f *Follower) {
 			d.host.send(f)
 		}
 	})
+}
+
+func (d *driver) beginBatch(f *Follower) {
+	if d.ended || !slices.Contains(d.followers, f) {
+		return
+	}
+	if b := f.BeginBatch(d.host.now()); b != nil {
+		d.host.sendBatch(f, b)
+	}
+}
+
+func (d *driver) receiveBatch(f *Follower, b *Batch, r Response) {
+	d.ReceiveBatch(f, b, r, d.host.now())
+	d.flush()
 }
 
 func (d *driver) receive(f *Follower, r Response) {

@@ -10,8 +10,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Follower is what a Leader knows about another replica. At most one request to it is under way:
-// BeginSend starts that request, and Leader.Receive ends it.
+// Follower is what a Leader knows about another replica. Either one exclusive request to it is in
+// flight, from BeginSend until Leader.Receive, or any number of batches: see BeginBatch.
 type Follower struct {
 	l      *Leader
 	config *metasrvpb.ReplicaConfig
@@ -58,6 +58,7 @@ type Follower struct {
 	transferredAt  time.Time
 	// failures counts the requests that have failed since the follower has last stored more.
 	failures int
+	pipeline pipeline
 }
 
 // ID returns the follower's replica id.
@@ -75,6 +76,9 @@ func (f *Follower) configure(config *metasrvpb.ReplicaConfig, endJoin bool) {
 	if was && !f.required() { // it must show again that it keeps up
 		f.matchKnown = false
 		f.stableFor = 0
+	}
+	if !config.GetInSync() {
+		f.pipeline.open = false
 	}
 	f.l.out.Send = append(f.l.out.Send, f)
 }
@@ -100,8 +104,13 @@ func (f *Follower) probe() uint64 {
 	return f.probesWanted
 }
 
-// BeginSend reports whether the follower needs a request. If so, Leader.Receive must follow.
+// BeginSend reports whether the follower needs an exclusive request. If so, Leader.Receive must
+// follow.
 func (f *Follower) BeginSend(now Now) (due bool) {
+	// The request could verify a restarted follower that lacks the entries of an Ack in flight.
+	if f.pipeline.open || f.pipeline.inFlight > 0 {
+		return false
+	}
 	if f.idle() && f.probesSent == f.probesWanted {
 		return false
 	}
@@ -153,22 +162,31 @@ type Response struct {
 	Contradicts  bool
 }
 
-// Receive ends the request to f. It reports whether the next one may follow without a pause.
+// Receive ends the exclusive request to f. It reports whether the next one may follow at once.
 func (l *Leader) Receive(f *Follower, r Response, now Now) (again bool) {
 	f.err = l.checkResponse(f, r)
 	f.disconnected = f.err != nil && (f.disconnected || r.Disconnected)
 	if f.err == nil {
 		again = f.acknowledge(r.Ack, now.Time)
+		f.openPipeline(r.Ack)
 	} else {
-		// A failed probe leaves an in-sync follower electable, because it has missed nothing.
-		f.matchKnown = f.idle() && f.config.GetInSync()
+		f.forgetMatch()
 		f.stableFor = 0
 		f.failures++
 	}
-	if l.out.NewerEpoch == 0 && l.out.Resign == nil { // or else the requests end with the leadership
+	l.notifyUnlessEnded(now)
+	return again
+}
+
+// forgetMatch follows a failed request. A failed probe leaves an in-sync follower electable,
+// because it has missed nothing.
+func (f *Follower) forgetMatch() { f.matchKnown = f.idle() && f.config.GetInSync() }
+
+// notifyUnlessEnded is notify, unless the waiting requests are about to end with the leadership.
+func (l *Leader) notifyUnlessEnded(now Now) {
+	if l.out.NewerEpoch == 0 && l.out.Resign == nil {
 		l.notify(now)
 	}
-	return again
 }
 
 // checkResponse returns nil if r has an Ack that counts. It also decides when to stop leading.
@@ -200,9 +218,7 @@ func (f *Follower) acknowledge(ack *datanodepb.Ack, at time.Time) (news bool) {
 	match := Position{ack.GetLogEpoch(), ack.GetLogSequence()}
 	news = !f.matchKnown || match != f.match || f.probesAnswered < f.probesSent || ack.GetSchemaVersion() > f.schemaVersion
 	if match.Seq > f.match.Seq || match.Seq >= f.l.last {
-		f.stalledFor = 0
-		f.transferredFor = 0
-		f.failures = 0
+		f.noteProgress()
 	}
 	f.match = match
 	f.matchKnown = true
@@ -212,10 +228,22 @@ func (f *Follower) acknowledge(ack *datanodepb.Ack, at time.Time) (news bool) {
 	f.schemaVersion = ack.GetSchemaVersion()
 	f.probesAnswered = f.probesSent
 	f.incarnation = ack.GetIncarnation()
+	f.noteContact(at)
+	return news
+}
+
+// noteProgress records that the follower has stored more, or has the whole log.
+func (f *Follower) noteProgress() {
+	f.stalledFor = 0
+	f.transferredFor = 0
+	f.failures = 0
+}
+
+// noteContact records the arrival of an Ack.
+func (f *Follower) noteContact(at time.Time) {
 	f.ackedAt = at
 	f.silentFor = 0
 	f.nodeSilent = false
-	return news
 }
 
 // ReplicaStates describes the followers for a heartbeat.

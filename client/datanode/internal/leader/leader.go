@@ -23,8 +23,11 @@ type Now struct {
 // Output is what the caller must do after an event.
 type Output struct {
 	// Added and Removed have the followers whose senders must start and stop. The senders of Send
-	// must call BeginSend again.
+	// must call BeginBatch or BeginSend again.
 	Added, Removed, Send []*Follower
+	// Aborted has the followers whose batches in flight should be canceled. Each batch still needs
+	// its ReceiveBatch.
+	Aborted []*Follower
 	// Lagging has the followers whose nodes are worth a ping. Each needs a Transfer if its request
 	// has advanced.
 	Lagging []*Follower
@@ -144,6 +147,9 @@ func (l *Leader) follower(id uint64) *Follower {
 // SetSchema has a stored schema sent to the followers.
 func (l *Leader) SetSchema(version uint64) {
 	l.schemaVersion = version
+	for _, f := range l.followers {
+		f.pipeline.open = false // only an exclusive request carries a schema
+	}
 	l.out.Send = append(l.out.Send, l.followers...)
 }
 

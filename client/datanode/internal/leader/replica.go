@@ -38,6 +38,12 @@ func MayFollow(route *datanodepb.Route, epoch uint64, role metasrvpb.ReplicaRole
 	return route.GetLeaderEpoch() > epoch
 }
 
+// IsForProcess reports whether the process with the given incarnation may follow a request with
+// route. A batch could otherwise verify a log that lacks the entries of an Ack in flight.
+func IsForProcess(route *datanodepb.Route, incarnation uint64) bool {
+	return route.GetFollowerIncarnation() == 0 || route.GetFollowerIncarnation() == incarnation
+}
+
 // Contradicts reports whether a log that ends at end has an entry of the route's epoch, where the
 // unverified leader has an older entry. That leader is on an old disk, and the logs can't be
 // joined. The replica must refuse, and the leader then resigns.

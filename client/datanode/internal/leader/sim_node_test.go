@@ -15,8 +15,6 @@ const (
 	roleFollower = metasrvpb.ReplicaRole_REPLICA_ROLE_FOLLOWER
 )
 
-var errUnreachable = errors.New("unreachable")
-
 // writes is a set of writes, with a bit for each.
 type writes uint64
 
@@ -62,6 +60,8 @@ type node struct {
 	received writes
 	// ignoresSchemas makes it a program that stores entries without their schema.
 	ignoresSchemas bool
+	// acceptsPipelining is false for an earlier release.
+	acceptsPipelining bool
 	// These cut the links to metasrv and to other nodes.
 	noMetasrv, noPeers bool
 	// heartbeats counts those of all processes.
@@ -119,43 +119,14 @@ func (l *leadership) handle(out Output) {
 	}
 }
 
-// send reads the log later, as a Store does. Only the first response or failure counts.
-func (l *leadership) send(f *Follower) {
-	from := l.node
-	to := from.nodes[f.Peer().GetId()-1]
-	ended := false
-	end := func(r Response) {
-		if !ended && !l.ended {
-			ended = true
-			r.LogEnd = from.log.end().Seq
-			l.receive(f, r)
-		}
-	}
-	timeout := func() {
-		disconnected := from.chance(50)
-		from.after(time.Second, func() { end(Response{Err: errUnreachable, Disconnected: disconnected}) })
-	}
-	// A message may outlast a restart, but not the time that it takes to put an image on a disk.
-	setBacks := from.setBacks + to.setBacks
-	connected := func() bool { return !from.noPeers && !to.noPeers && from.setBacks+to.setBacks == setBacks }
-	from.later(func() {
-		if l.ended || ReplicaIn(from.config, f.ID()) == nil {
-			end(Response{Err: errUnreachable})
-			return
-		}
-		route, log := f.Progress().Route, from.log
-		from.transmit(connected, timeout, func() {
-			r := to.follow(route, log)
-			from.transmit(connected, timeout, func() { end(r) })
-		})
-	})
-}
-
 // follow stores all or a part of a leader's log.
 func (n *node) follow(route *datanodepb.Route, log entries) Response {
 	epoch := route.GetLeaderEpoch()
 	if n.replica != route.GetReplicaId() {
 		return Response{Err: errors.New("no such replica")}
+	}
+	if !IsForProcess(route, n.incarnation) {
+		return Response{Err: errors.New("another process")}
 	}
 	if !MayFollow(route, n.epoch, n.role) || Contradicts(route, n.log.end()) {
 		return Response{Err: errors.New("invalid route"), Epoch: n.epoch, Contradicts: Contradicts(route, n.log.end())}
@@ -175,7 +146,9 @@ func (n *node) follow(route *datanodepb.Route, log entries) Response {
 	end := n.log.end()
 	n.note("node %d follows epoch %d up to %v", n.id, epoch, format(end))
 	n.origin.Verified = VerifiedByFollowing(n.origin.Verified, route, end.Seq)
-	return Response{Ack: &datanodepb.Ack{LogEpoch: end.Epoch, LogSequence: end.Seq, SchemaVersion: n.schema, Incarnation: n.incarnation}}
+	return Response{Ack: &datanodepb.Ack{
+		LogEpoch: end.Epoch, LogSequence: end.Seq, SchemaVersion: n.schema, Incarnation: n.incarnation, AcceptsPipelining: n.acceptsPipelining,
+	}}
 }
 
 // store does what datanode.Node.Follow asks of a Store. A log that ends in the leader's epoch

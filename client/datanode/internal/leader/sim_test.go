@@ -40,7 +40,9 @@ func TestRandomSchedules(t *testing.T) {
 		}
 	}
 	t.Logf("%d schedules have reached %v", count, reached)
-	for _, state := range []string{"a fork", "a leader resigns", "a read without a lease", "a write without a lease", "an acknowledged write is saved"} {
+	for _, state := range []string{
+		"a fork", "a leader resigns", "a read without a lease", "a write without a lease", "an acknowledged write is saved", "batches overlap",
+	} {
 		if reached[state] == 0 && count >= 1000 {
 			t.Errorf("no schedule has reached: %s", state)
 		}
@@ -63,6 +65,8 @@ type simulation struct {
 	loss, delay, repeat int
 	faults              []func(*node)
 	calm                bool
+	// distant is true if the followers are far enough for pipelining.
+	distant bool
 	// anySetBack is true once a disk has gone back to an image.
 	anySetBack bool
 
@@ -97,6 +101,10 @@ func newSchedule(seed uint64, reached map[string]int) *simulation {
 	s := newCluster(seed, []uint64{3, 3, 5}[seed%3], []uint32{1, 1, 2}[seed/3%3], reached)
 	s.leaseFree = s.chance(80)
 	s.loss, s.delay, s.repeat = pick(s, []int{0, 2, 10}), pick(s, []int{0, 5, 25}), pick(s, []int{0, 10})
+	s.distant = s.chance(50)
+	for _, n := range s.nodes {
+		n.acceptsPipelining = s.chance(90)
+	}
 	// A schedule with few kinds of faults goes deeper into each.
 	for _, fault := range s.allFaults() {
 		for range pick(s, []int{0, 0, 1, 3}) {

@@ -87,6 +87,9 @@ type transcript struct {
 	asked    []*metasrvpb.InSyncChange
 	sending  map[uint64]*Follower
 	requests int
+	// batches has the batches in flight to each follower, oldest first.
+	batches   map[uint64][]*Batch
+	roundTrip time.Duration
 	// shown is the last commit index in the output.
 	shown uint64
 }
@@ -139,6 +142,7 @@ func (s *transcript) execute(name string, e *event) {
 		end := e.position("log", s.log)
 		s.respond(e, Response{LogEnd: s.log.Seq, Ack: &datanodepb.Ack{
 			LogEpoch: end.Epoch, LogSequence: end.Seq, Incarnation: e.number("process", 1), SchemaVersion: e.number("schema", s.schemaVersion),
+			AcceptsPipelining: !e.has("old-release"),
 		}})
 	case "fail":
 		s.respond(e, Response{Err: errors.New("it has failed"), Disconnected: e.has("disconnected"), Epoch: e.number("epoch", 0), Contradicts: e.has("contradicts")})
@@ -164,6 +168,8 @@ func (s *transcript) lead(e *event) {
 	s.clock = Now{time.Unix(0, 0), Lease{Granted: leased, Valid: leased, Optional: e.has("optional")}}
 	s.log = e.position("log", Position{1, 5})
 	s.sending, s.asked, s.requests, s.shown = map[uint64]*Follower{}, nil, 0, 0
+	s.batches = map[uint64][]*Batch{}
+	s.roundTrip = e.duration("round-trip")
 	s.driver = newDriver(s, Start{Region: metasrv.NewRegionID(1024, 0), Replica: 1, Epoch: 2, Config: config, LogEnd: s.log, Origin: origin})
 	s.Configure(config, s.clock)
 }
@@ -195,18 +201,36 @@ func (s *transcript) report(kind string) func(error) {
 
 func (s *transcript) respond(e *event, r Response) {
 	ids := e.list("from")
+	last := e.number("batch", 0)
 	for _, id := range ids {
+		if last != 0 {
+			s.respondToBatch(id, last, r)
+			continue
+		}
 		f := s.sending[id]
 		if f == nil {
 			s.err = fmt.Errorf("no request to replica %d is under way", id)
 			return
 		}
 		delete(s.sending, id)
+		f.SetRoundTrip(s.roundTrip)
 		s.receive(f, r)
 		if f.err != nil && r.Err == nil {
 			s.printf("the ack doesn't count: %v", f.err)
 		}
 	}
+}
+
+// respondToBatch ends the oldest batch to a follower that ends with the entry last.
+func (s *transcript) respondToBatch(id, last uint64, r Response) {
+	i := slices.IndexFunc(s.batches[id], func(b *Batch) bool { return b.Last == last })
+	if i < 0 {
+		s.err = fmt.Errorf("no batch up to %d is in flight to replica %d", last, id)
+		return
+	}
+	b := s.batches[id][i]
+	s.batches[id] = slices.Delete(s.batches[id], i, i+1)
+	s.receiveBatch(s.follower(id), b, r)
 }
 
 func (s *transcript) result(e *event) {
@@ -282,7 +306,15 @@ func (s *transcript) send(f *Follower) {
 	s.printf("%s", strings.Join(parts, ", "))
 }
 
+func (s *transcript) sendBatch(f *Follower, b *Batch) {
+	s.batches[f.ID()] = append(s.batches[f.ID()], b)
+	s.printf("batch to process %d of %d: after %d, up to %d", b.Progress.Route.GetFollowerIncarnation(), f.ID(), b.After, b.Last)
+}
+
 func (s *transcript) handle(out Output) {
+	for _, f := range out.Aborted {
+		s.printf("cancel the batches to %d", f.ID())
+	}
 	if out.Verified && !s.origin.Verified {
 		s.printf("the log is verified")
 	}

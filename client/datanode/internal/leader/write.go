@@ -22,9 +22,12 @@ func (l *Leader) checkWrite(lease Lease) error {
 // hasWrite reports whether f has the log up to r.index, and can read it.
 func (r *Request) hasWrite(f *Follower) bool { return f.compared && f.hasSchema() && r.hasLog(f) }
 
+// takesWrite reports whether f has the earlier writes, or can get another one behind them.
+func (r *Request) takesWrite(f *Follower) bool { return f.hasRoom() || r.hasWrite(f) }
+
 // awaitEarlierWrites keeps the log from growing while a follower has stalled.
 func awaitEarlierWrites(l *Leader, r *Request, now Now) error {
-	if err := l.awaitFollowers(r, now, replicationTimeout, r.hasWrite); err != nil {
+	if err := l.awaitFollowers(r, now, replicationTimeout, r.takesWrite); err != nil {
 		return err
 	}
 	r.Committed = l.committed

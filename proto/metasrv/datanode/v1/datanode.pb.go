@@ -50,9 +50,12 @@ type Route struct {
 	// this node had throttled an earlier one. They count as demand.
 	UnsentRequests uint32 `protobuf:"varint,12,opt,name=unsent_requests,json=unsentRequests,proto3" json:"unsent_requests,omitempty"`
 	// Absent if the cluster was never restored or recovered, and from releases up to 0.4.0.
-	Stamp         *v1.IncarnationStamp `protobuf:"bytes,13,opt,name=stamp,proto3" json:"stamp,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Stamp *v1.IncarnationStamp `protobuf:"bytes,13,opt,name=stamp,proto3" json:"stamp,omitempty"`
+	// From a region leader, in a pipelined request: only the process with this incarnation may follow.
+	// 0: the leader has no other request to this follower in flight.
+	FollowerIncarnation uint64 `protobuf:"varint,14,opt,name=follower_incarnation,json=followerIncarnation,proto3" json:"follower_incarnation,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *Route) Reset() {
@@ -176,6 +179,13 @@ func (x *Route) GetStamp() *v1.IncarnationStamp {
 	return nil
 }
 
+func (x *Route) GetFollowerIncarnation() uint64 {
+	if x != nil {
+		return x.FollowerIncarnation
+	}
+	return 0
+}
+
 // Ack is a follower's response to its region leader.
 type Ack struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -186,8 +196,10 @@ type Ack struct {
 	Incarnation uint64 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// The TableSchema.version that the follower has stored.
 	SchemaVersion uint64 `protobuf:"varint,4,opt,name=schema_version,json=schemaVersion,proto3" json:"schema_version,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The follower checks Route.follower_incarnation, and puts pipelined requests in order.
+	AcceptsPipelining bool `protobuf:"varint,5,opt,name=accepts_pipelining,json=acceptsPipelining,proto3" json:"accepts_pipelining,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Ack) Reset() {
@@ -246,6 +258,13 @@ func (x *Ack) GetSchemaVersion() uint64 {
 		return x.SchemaVersion
 	}
 	return 0
+}
+
+func (x *Ack) GetAcceptsPipelining() bool {
+	if x != nil {
+		return x.AcceptsPipelining
+	}
+	return false
 }
 
 type CreateReplicaRequest struct {
@@ -987,7 +1006,7 @@ var File_metasrv_datanode_v1_datanode_proto protoreflect.FileDescriptor
 
 const file_metasrv_datanode_v1_datanode_proto_rawDesc = "" +
 	"\n" +
-	"\"metasrv/datanode/v1/datanode.proto\x12\x13metasrv.datanode.v1\x1a\x15metasrv/v1/fork.proto\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x16metasrv/v1/table.proto\"\x94\x04\n" +
+	"\"metasrv/datanode/v1/datanode.proto\x12\x13metasrv.datanode.v1\x1a\x15metasrv/v1/fork.proto\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x16metasrv/v1/table.proto\"\xc7\x04\n" +
 	"\x05Route\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -1004,14 +1023,16 @@ const file_metasrv_datanode_v1_datanode_proto_rawDesc = "" +
 	" \x01(\x04H\x01R\x10verifiedSequence\x88\x01\x01\x12\x18\n" +
 	"\aawaited\x18\v \x01(\bR\aawaited\x12'\n" +
 	"\x0funsent_requests\x18\f \x01(\rR\x0eunsentRequests\x122\n" +
-	"\x05stamp\x18\r \x01(\v2\x1c.metasrv.v1.IncarnationStampR\x05stampB\x0f\n" +
+	"\x05stamp\x18\r \x01(\v2\x1c.metasrv.v1.IncarnationStampR\x05stamp\x121\n" +
+	"\x14follower_incarnation\x18\x0e \x01(\x04R\x13followerIncarnationB\x0f\n" +
 	"\r_log_sequenceB\x14\n" +
-	"\x12_verified_sequence\"\x8e\x01\n" +
+	"\x12_verified_sequence\"\xbd\x01\n" +
 	"\x03Ack\x12\x1b\n" +
 	"\tlog_epoch\x18\x01 \x01(\x04R\blogEpoch\x12!\n" +
 	"\flog_sequence\x18\x02 \x01(\x04R\vlogSequence\x12 \n" +
 	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\x12%\n" +
-	"\x0eschema_version\x18\x04 \x01(\x04R\rschemaVersion\"\xa3\x01\n" +
+	"\x0eschema_version\x18\x04 \x01(\x04R\rschemaVersion\x12-\n" +
+	"\x12accepts_pipelining\x18\x05 \x01(\bR\x11acceptsPipelining\"\xa3\x01\n" +
 	"\x14CreateReplicaRequest\x120\n" +
 	"\x05route\x18\x01 \x01(\v2\x1a.metasrv.datanode.v1.RouteR\x05route\x120\n" +
 	"\x06config\x18\x02 \x01(\v2\x18.metasrv.v1.RegionConfigR\x06config\x12'\n" +
