@@ -33,6 +33,10 @@ type Follower struct {
 	wake   chan struct{}
 	// meter follows the calls of CatchUp.
 	meter transfer.Meter
+	// batches has the running calls of SendBatch. l.mu guards it.
+	batches map[*batchCall]struct{}
+	// roundTrip is nil if the Store sends no batches.
+	roundTrip *roundTripFilter
 }
 
 // Progress is what a region leader knows about a Follower.
@@ -58,17 +62,24 @@ type Progress struct {
 // Progress returns the current state of f.
 func (f *Follower) Progress() Progress {
 	l := f.l
-	cluster := l.region.m.cfg.Self.Cluster()
-	stamp := l.region.m.IncarnationStamp()
 	l.mu.Lock()
-	defer l.mu.Unlock()
 	p := f.core.Progress()
-	p.Route.ClusterId, p.Route.Stamp = cluster, stamp
+	peer := f.core.Peer()
+	table := l.table
+	l.mu.Unlock()
+	return f.complete(p, peer, table)
+}
+
+// complete adds the cluster and the schema to the progress from the core.
+func (f *Follower) complete(p leader.Progress, peer *metasrvpb.Peer, table *metasrvpb.Table) Progress {
+	m := f.l.region.m
+	p.Route.ClusterId = m.cfg.Self.Cluster()
+	p.Route.Stamp = m.IncarnationStamp()
 	if p.NeedsSchema {
-		p.Route.Schema = &metasrvpb.SetSchema{TableId: l.table.GetId(), TableName: l.table.GetTableName(), Schema: l.table.GetSchema()}
+		p.Route.Schema = &metasrvpb.SetSchema{TableId: table.GetId(), TableName: table.GetTableName(), Schema: table.GetSchema()}
 	}
 	return Progress{
-		Route: p.Route, Peer: f.core.Peer(), Match: Position(p.Match), Known: p.Known,
+		Route: p.Route, Peer: peer, Match: Position(p.Match), Known: p.Known,
 		Committed: p.Committed, Required: p.Required, InSync: p.InSync, Backlog: p.Backlog,
 	}
 }
@@ -77,19 +88,25 @@ func (f *Follower) Progress() Progress {
 func startFollower(l *leadership, core *leader.Follower) *Follower {
 	f := &Follower{l: l, core: core, id: core.ID(), wake: make(chan struct{}, 1)}
 	f.meter.IgnoresOtherResponses = true
+	f.roundTrip = l.region.m.roundTripTo(core.Peer().GetId())
 	f.ctx, f.cancel = context.WithCancel(transfer.WithMeter(l.ctx, &f.meter))
 	l.region.m.spawn(f.run)
 	return f
 }
 
-func (f *Follower) signal() {
+// send starts the next batch, or wakes the goroutine for exclusive requests. l.mu is held.
+func (f *Follower) send() {
+	if f.core.IsPipelined() {
+		f.startBatch()
+		return
+	}
 	select {
 	case f.wake <- struct{}{}:
 	default:
 	}
 }
 
-// run sends the log until the leadership ends or the replica is removed.
+// run makes the exclusive requests until the leadership ends or the replica is removed.
 func (f *Follower) run() {
 	l := f.l
 	for pause := minBackoff; f.ctx.Err() == nil; {
@@ -98,8 +115,13 @@ func (f *Follower) run() {
 		wake := f.wake
 		l.step(func() { due = f.core.BeginSend(l.now()) })
 		if due {
+			began := time.Now()
 			response := f.response(f.catchUp())
-			l.step(func() { again = l.core.Receive(f.core, response, l.now()) })
+			took := time.Since(began)
+			l.step(func() {
+				f.measure(response, took)
+				again = l.core.Receive(f.core, response, l.now())
+			})
 			if again {
 				pause = minBackoff
 				continue
@@ -135,7 +157,7 @@ func (f *Follower) catchUp() (*Ack, error) {
 	return g.m.cfg.Store.CatchUp(f.ctx, f)
 }
 
-// response describes the outcome of a CatchUp for the core.
+// response describes the outcome of a CatchUp or a SendBatch for the core.
 func (f *Follower) response(ack *Ack, err error) leader.Response {
 	g := f.l.region
 	if err != nil {

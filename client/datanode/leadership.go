@@ -85,12 +85,19 @@ func (l *leadership) stepLocked(event func()) leader.Output {
 	for _, f := range out.Added {
 		l.followers[f] = startFollower(l, f)
 	}
+	for _, f := range out.Aborted {
+		if follower := l.followers[f]; follower != nil { // a batch may outlast its follower
+			follower.cancelBatches()
+		}
+	}
 	for _, f := range out.Send {
-		l.followers[f].signal()
+		if follower := l.followers[f]; follower != nil && l.ctx.Err() == nil {
+			follower.send()
+		}
 	}
 	for _, f := range out.Lagging {
 		l.region.m.pings.Watch(f.Peer())
-		if l.followers[f].meter.Advanced() {
+		if l.followers[f].hasAdvanced() {
 			f.Transfer(time.Now())
 		}
 	}

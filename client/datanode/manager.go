@@ -71,12 +71,16 @@ type Manager struct {
 	// leaderSlots and followerSlots are separate, so that a follower never stalls behind new
 	// writes.
 	leaderSlots, followerSlots *semaphore.Weighted
+	// pipelines is true if the replicas are Pipeliners.
+	pipelines bool
 
 	// mu is locked last, after region.mu and leadership.mu.
 	mu      sync.Mutex
 	regions map[metasrv.RegionID]*region
 	// contacts has the slots of awaitContactSlot, by node.
 	contacts map[uint64]*semaphore.Weighted
+	// roundTrips has the filters of roundTripTo, by node.
+	roundTrips map[uint64]*roundTripFilter
 	// fillers has the targets that local replicas name. The semaphores limit their work.
 	fillers                map[metasrv.RegionID]*filler
 	creations, firstCopies *semaphore.Weighted
@@ -88,6 +92,8 @@ func NewManager(cfg ManagerConfig) *Manager {
 	m := &Manager{cfg: cfg, regions: map[metasrv.RegionID]*region{}, contacts: map[uint64]*semaphore.Weighted{}}
 	m.fillers, m.firstCopies = map[metasrv.RegionID]*filler{}, semaphore.NewWeighted(maxFirstCopies)
 	m.creations = semaphore.NewWeighted(maxCreations)
+	m.pipelines = supports[batchSender, Pipeliner](cfg.Store)
+	m.roundTrips = map[uint64]*roundTripFilter{}
 	m.seals = newSealBatch(cfg.Store, cfg.Seals)
 	source, _ := cfg.Heartbeats.(incarnation.Source) // may be nil
 	m.guard = incarnation.NewGuard(source, cfg.Logger)

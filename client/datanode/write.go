@@ -75,8 +75,8 @@ func (m *Manager) admitWrite(ctx context.Context, route *Route) (l *leadership, 
 	return l, r, err
 }
 
-// Write is like Node.Write. It first waits for earlier writes, so that a stalled follower doesn't
-// let the log grow.
+// Write is like Node.Write. It first waits for earlier writes or for room in the pipeline, so that
+// a stalled follower doesn't let the log grow.
 func (m *Manager) Write(ctx context.Context, route *Route, store func(Append) error) error {
 	l, admission, err := m.admitWrite(ctx, route)
 	if err != nil {
@@ -134,6 +134,8 @@ func (m *Manager) Follow(ctx context.Context, route *Route, store func() error) 
 			return metasrv.ErrNotReady.With("region %s: the replica has not heard from metasrv yet that the region is in use", g.id)
 		case !leader.MayFollow(route, state.Epoch, state.Role):
 			return state.invalidRoute(fmt.Sprintf("the replica doesn't follow a leader of epoch %d", epoch))
+		case !leader.IsForProcess(route, m.cfg.Heartbeats.Incarnation()):
+			return metasrv.ErrNotReady.With("region %s: the pipelined request is for another process of this datanode", g.id)
 		case leader.Contradicts(route, leader.Position(state.LogEnd)):
 			message := fmt.Sprintf("the region leader's data folder is an older copy: it lacks its own write %d, which replica %s has", state.LogEnd.Seq, state.ID)
 			return &InvalidRouteError{Message: message, Region: g.id, Replica: state.ID, LeaderEpoch: state.Epoch, LostSequence: state.LogEnd.Seq}
@@ -167,6 +169,7 @@ func (m *Manager) Follow(ctx context.Context, route *Route, store func() error) 
 			g.reached.Store(true)
 		}
 		ack = &Ack{LogEpoch: stored.LogEnd.Epoch, LogSequence: stored.LogEnd.Seq, SchemaVersion: stored.schemaVersion(), Incarnation: m.cfg.Heartbeats.Incarnation()}
+		ack.AcceptsPipelining = m.pipelines
 		return nil
 	})
 	return ack, err

@@ -71,6 +71,19 @@ func TestFollowRefusesOldEpochs(t *testing.T) {
 	})
 }
 
+func TestFollowRefusesABatchForAnotherProcess(t *testing.T) {
+	simulate(t, func(w *world) {
+		follow := func(incarnation uint64) error {
+			route := routeIn(1)
+			route.FollowerIncarnation = incarnation
+			_, err := w.m.Follow(w.t.Context(), route, func() error { return nil })
+			return err
+		}
+		w.want("another process", follow(w.Incarnation()+1), metasrv.ErrNotReady)
+		w.want("this process", follow(w.Incarnation()), nil)
+	})
+}
+
 func TestLateDrop(t *testing.T) {
 	simulate(t, func(w *world) {
 		w.promote(configWith(2, 1))

@@ -111,6 +111,7 @@ func (r *replica) publishState(f *outcomeChecker, blocked *blockage) {
 	own := state.outcomes(previous)
 	own.Refusals = f.messages
 	own.Decisions = f.decisions
+	raise(&r.systemRefusal, f.systemRefusal) // before a request to a follower can find the refusal
 	switch {
 	case blocked != nil && (blocked.unrecorded || blocked.NeedsSnapshot): // the build that can go on may decide otherwise
 	case previous < r.acceptThrough:
@@ -125,7 +126,6 @@ func (r *replica) publishState(f *outcomeChecker, blocked *blockage) {
 		r.s.storage.journal.Write()
 	}
 	raise(&r.unconfirmed, f.unconfirmed)
-	raise(&r.systemRefusal, f.systemRefusal)
 	if blocked != nil {
 		r.block(blocked)
 	} else {

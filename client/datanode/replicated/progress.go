@@ -66,10 +66,12 @@ type frozenProgress struct {
 	version  uint32
 	refusals refusals
 	ids      writeids.History
+	// liveIDs is the table that ids was copied from. It may have later writes too.
+	liveIDs *writeids.Table
 }
 
 func (p *progress) freeze() *frozenProgress {
-	return &frozenProgress{p.applied, p.schema, p.version, p.refusals, p.ids.History}
+	return &frozenProgress{p.applied, p.schema, p.version, p.refusals, p.ids.History, p.ids}
 }
 
 // header returns a header that is only good for encoding.
@@ -200,7 +202,11 @@ func applyUnrefused(all Batch, to applier) error {
 
 func (p *progress) isRetry(e *datanodepb.Entry, batch []*datanodepb.Entry) bool {
 	_, known := p.ids.Get(e.GetWriteId())
-	return known || slices.ContainsFunc(batch, func(o *datanodepb.Entry) bool { return bytes.Equal(o.GetWriteId(), e.GetWriteId()) })
+	return known || hasWriteID(batch, e.GetWriteId())
+}
+
+func hasWriteID(entries []*datanodepb.Entry, id []byte) bool {
+	return slices.ContainsFunc(entries, func(e *datanodepb.Entry) bool { return bytes.Equal(e.GetWriteId(), id) })
 }
 
 func (p *progress) record(e *datanodepb.Entry, seq uint64, w Write, f *outcomeChecker) error {

@@ -23,9 +23,13 @@ func (s *service) Append(ctx context.Context, request *datanodepb.AppendRequest)
 			return nil, datanode.ToGRPC(err)
 		}
 	}
+	if isPipelined(request) {
+		resp, err := s.followBatch(ctx, request)
+		return resp, datanode.ToGRPC(err)
+	}
 	for began := time.Now(); ; {
 		resp, err := s.follow(ctx, request)
-		if err != nil || resp.GetAck() == nil || resp.GetAck().GetLogSequence() >= request.GetPreviousSequence()+uint64(len(request.GetEntries())) {
+		if err != nil || resp.GetAck() == nil || resp.GetAck().GetLogSequence() >= lastSequence(request) {
 			return resp, datanode.ToGRPC(err)
 		}
 		// The log has had no room. The replica has learned the commit of its earlier entries, so it
@@ -38,37 +42,35 @@ func (s *service) Append(ctx context.Context, request *datanodepb.AppendRequest)
 
 func (s *service) follow(ctx context.Context, request *datanodepb.AppendRequest) (resp *datanodepb.AppendResponse, err error) {
 	var r *replica
-	ack, err := s.node.Follow(ctx, request.GetRoute(), func(found *replica) (bytes int, err error) {
-		for _, e := range request.GetEntries() {
-			bytes += sharedlog.EntrySize(e)
-		}
+	ack, err := s.node.Follow(ctx, request.GetRoute(), func(found *replica) (_ int, err error) {
 		r = found
-		resp, err = r.receive(request)
-		return bytes, err
+		resp, err = r.receiveInOrder(request)
+		return sizeOf(request.GetEntries()), err
 	})
 	if err != nil || resp.Ack == nil {
 		return resp, err
 	}
 	resp.Ack.Incarnation = ack.GetIncarnation()
 	resp.Ack.SchemaVersion = ack.GetSchemaVersion()
+	resp.Ack.AcceptsPipelining = ack.GetAcceptsPipelining()
 	if err := r.completeAppend(request, resp); err != nil {
 		return nil, err
 	}
 	return resp, nil
 }
 
-// receive stores the entries and the outcomes of a request.
-func (r *replica) receive(request *datanodepb.AppendRequest) (*datanodepb.AppendResponse, error) {
+// receive stores the outcomes of a request, and entries, which begin with those of the request.
+func (r *replica) receive(request *datanodepb.AppendRequest, entries []*datanodepb.Entry) (*datanodepb.AppendResponse, error) {
 	if err := r.checkNotHanging(); err != nil {
 		return nil, err
 	}
-	if err := r.admitEntries(request.GetEntries()); err != nil && r.wantsSnapshot() { // only that shortens its log
+	if err := r.admitEntries(entries); err != nil && r.wantsSnapshot() { // only that shortens its log
 		r.fetches.count(r.leaderBuild.Load())
 		return &datanodepb.AppendResponse{NeedsSnapshot: true, Build: r.s.build.name, DataVersions: r.s.build.versions.Proto()}, nil
 	} else if err != nil {
 		return nil, err
 	}
-	resp, err := r.storeEntries(request)
+	resp, err := r.storeEntries(request, entries)
 	if err != nil {
 		return nil, err
 	}
@@ -112,10 +114,10 @@ func (r *replica) completeAppend(request *datanodepb.AppendRequest, resp *datano
 }
 
 // storeEntries works like AppendEntries in Raft.
-func (r *replica) storeEntries(request *datanodepb.AppendRequest) (*datanodepb.AppendResponse, error) {
+func (r *replica) storeEntries(request *datanodepb.AppendRequest, entries []*datanodepb.Entry) (*datanodepb.AppendResponse, error) {
 	r.tailMu.Lock()
 	defer r.tailMu.Unlock()
-	match, entries := datanode.Position{Epoch: request.GetPreviousEpoch(), Seq: request.GetPreviousSequence()}, request.GetEntries()
+	match := datanode.Position{Epoch: request.GetPreviousEpoch(), Seq: request.GetPreviousSequence()}
 	end, epoch, committed := r.LogEnd(), request.GetRoute().GetLeaderEpoch(), max(r.committed.Load(), r.applied().Seq)
 	if end.Epoch == epoch && end.Seq >= match.Seq { // the whole log is this leader's
 		match, entries = end, entries[min(end.Seq-match.Seq, uint64(len(entries))):]

@@ -84,7 +84,7 @@ func TestFollowerStoresDuringASnapshotAndKnowsRetries(t *testing.T) {
 
 // append does what service.Append does to a replica.
 func (r *replica) append(request *datanodepb.AppendRequest) (*datanodepb.AppendResponse, error) {
-	resp, err := r.receive(request)
+	resp, err := r.receive(request, request.GetEntries())
 	if resp.GetAck() == nil || err != nil {
 		return resp, err
 	}

@@ -105,6 +105,7 @@ type replica struct {
 	blocked atomic.Pointer[blockage]
 	fetches fetchBackoff
 	intake  intake
+	reorder reorderBuffer
 
 	outcomeState
 	leaderState

@@ -120,6 +120,7 @@ func (s *service) open(cfg Config) (err error) {
 	s.pacer = pacer.New(cfg.pacingCondition())
 	s.copies = copyqueue.New(func() int { return s.node.CopyLimiter().Copies() })
 	s.versionSlots = semaphore.NewWeighted(maxVersionEntries)
+	s.pipelineBytes = semaphore.NewWeighted(cfg.nodePipelineBytes())
 	cfg.ReportProgram = s.reportProgram
 	cfg.WithoutAbilities |= s.missingAbilities()
 	if s.openEngine != nil {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"google.golang.org/grpc"
@@ -31,13 +32,14 @@ const (
 	smallCatchUpBytes, maxAdmissionTime = 64 << 10, 10 * time.Second
 )
 
-// sender is one call of CatchUp.
+// sender is one call of CatchUp or SendBatch.
 type sender struct {
 	r    *replica
 	conn *grpc.ClientConn
 	datanode.Progress
 	known followerInfo
-	lag   *lag
+	// lag is nil for a batch.
+	lag *lag
 }
 
 // CatchUp implements datanode.Replica.
@@ -67,7 +69,7 @@ func (r *replica) CatchUp(ctx context.Context, f *datanode.Follower) (ack *datan
 // catchUp searches for a common entry, beginning with after, and sends what follows it.
 func (s *sender) catchUp(ctx context.Context, after uint64) (*datanode.Ack, error) {
 	for range maxSearchSteps {
-		resp, err := s.sendEntries(ctx, after)
+		resp, err := s.sendEntries(ctx, after, math.MaxUint64)
 		if errors.Is(err, sharedlog.ErrNotInLog) || resp.GetNeedsSnapshot() {
 			s.lag.endAdmission()
 			after, err = s.sendSnapshotWhenDue(ctx)
@@ -105,8 +107,9 @@ func (s *sender) admitEntries(ctx context.Context, bytes int, complete bool) (er
 	return err
 }
 
-func (s *sender) sendEntries(ctx context.Context, after uint64) (*datanodepb.AppendResponse, error) {
-	request, err := s.newRequest(ctx, after)
+// sendEntries sends one request with entries that follow entry after, up to limit at most.
+func (s *sender) sendEntries(ctx context.Context, after, limit uint64) (*datanodepb.AppendResponse, error) {
+	request, err := s.newRequest(ctx, after, limit)
 	if err != nil {
 		return nil, err
 	}
@@ -147,13 +150,13 @@ func lacksEarlierOutcomes(request *datanodepb.AppendRequest, resp *datanodepb.Ap
 	return resp.GetBuild() != "" && !request.GetRecheckOutcomes() && resp.GetOutcomes().GetLastSequence() < needed
 }
 
-func (s *sender) newRequest(ctx context.Context, after uint64) (*datanodepb.AppendRequest, error) {
+func (s *sender) newRequest(ctx context.Context, after, limit uint64) (*datanodepb.AppendRequest, error) {
 	r := s.r
 	if after == 0 && r.s.storage.engine != nil && r.applied().Seq > 0 && s.Backlog > 0 {
 		return nil, sharedlog.ErrNotInLog // so even a small test shows a faulty Scan or Load
 	}
 	end, throttled := r.LogEnd().Seq, after < s.Backlog
-	last, size := end, batchBytes
+	last, size := min(end, limit), batchBytes
 	if throttled {
 		last, size = s.Backlog, r.s.node.CopyLimiter().PartSize(size)
 	}

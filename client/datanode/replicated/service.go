@@ -33,6 +33,8 @@ type service struct {
 	retryCopiesAt atomic.Int64
 	// versionSlots has maxVersionEntries.
 	versionSlots *semaphore.Weighted
+	// pipelineBytes is the memory budget that the windows of all regions share.
+	pipelineBytes *semaphore.Weighted
 	// opened is true once node is set.
 	opened atomic.Bool
 }

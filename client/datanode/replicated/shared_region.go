@@ -101,7 +101,7 @@ func (r *sharedRegion) resign(cause error) error {
 }
 
 func (r *sharedRegion) write(ctx context.Context, request *datanodepb.WriteRequest) ([]byte, error) {
-	w := &queuedWrite{request, make(chan error, 1)}
+	w := &queuedWrite{WriteRequest: request, done: make(chan error, 1)}
 	r.queue.add(w)
 	signal(r.queued)
 	select {
@@ -169,7 +169,7 @@ func (r *sharedRegion) commitGroup() error {
 	if len(group) == 0 && len(r.held) == 0 {
 		return nil
 	}
-	err := r.commit(r.progress.newEntries(group, now))
+	err := r.commit(newEntries(r.progress.ids, group, now))
 	ended := r.held
 	r.held = nil
 	if err == nil && r.unconfirmed {

@@ -185,7 +185,7 @@ func TestGroupHasOneEntryForEachWriteID(t *testing.T) {
 	for _, id := range []string{"a", "b", "a"} {
 		group = append(group, &queuedWrite{WriteRequest: &datanodepb.WriteRequest{WriteId: []byte(id)}})
 	}
-	if entries := p.newEntries(group, time.Now()); len(entries) != 2 {
+	if entries := newEntries(p.ids, group, time.Now()); len(entries) != 2 {
 		t.Errorf("the group has the entries %v, want a and b", entries)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -28,7 +29,8 @@ const (
 
 // leaderState is what a replica needs only as the region leader.
 type leaderState struct {
-	queue writeQueue
+	queue  writeQueue
+	window window
 	// schemaEntry is the last entry that appendSchemaEntry has appended.
 	schemaEntry *datanodepb.Entry
 	followers   followers
@@ -39,6 +41,10 @@ type queuedWrite struct {
 	*datanodepb.WriteRequest
 	// done gets nil when the write has been applied.
 	done chan error
+	// size is the size of its entry in bytes.
+	size int
+	// taken is true once the write has left the queue.
+	taken atomic.Bool
 }
 
 // writeQueue has the waiting writes of a region. The request that has the turn runs a group of them
@@ -64,7 +70,9 @@ func (q *writeQueue) take(matches func(*queuedWrite) bool) (group []*queuedWrite
 		if size >= batchBytes || !matches(w) {
 			return false
 		}
-		group, size = append(group, w), size+len(w.GetKey())+len(w.GetValue())
+		w.taken.Store(true)
+		group = append(group, w)
+		size += len(w.GetKey()) + len(w.GetValue())
 		return true
 	})
 	return group
@@ -95,14 +103,14 @@ func (s *service) write(ctx context.Context, request *datanodepb.WriteRequest) (
 	if err := s.logSchema(ctx, request.GetRoute()); err != nil {
 		return nil, err
 	}
+	size := sharedlog.EntrySize(&datanodepb.Entry{Key: request.GetKey(), Value: request.GetValue(), WriteId: request.GetWriteId()})
 	r, err := s.node.Lookup(request.GetRoute())
 	if err == nil {
 		s.recordKey(request.GetRoute(), request.GetKey())
-		size := sharedlog.EntrySize(&datanodepb.Entry{Key: request.GetKey(), Value: request.GetValue(), WriteId: request.GetWriteId()})
 		err = s.node.AdmitWrite(request.GetRoute(), size)
 	}
 	if err == nil {
-		err = r.awaitApplied(ctx, &queuedWrite{request, make(chan error, 1)})
+		err = r.awaitApplied(ctx, &queuedWrite{WriteRequest: request, done: make(chan error, 1), size: size})
 	}
 	if err == nil {
 		err = r.confirmOutcomes(ctx)
@@ -117,70 +125,37 @@ func (r *replica) awaitApplied(ctx context.Context, w *queuedWrite) error {
 	r.s.pacer.Writes.Add(1)
 	defer r.s.pacer.Writes.Add(-1)
 	r.queue.add(w)
-	for len(w.done) == 0 {
+	for {
+		turn := r.queue.turn
+		if w.taken.Load() {
+			turn = nil // a later group would delay the response
+		}
 		select {
 		case err := <-w.done:
 			return err
 		case <-ctx.Done():
 			r.queue.take(func(other *queuedWrite) bool { return other == w })
 			return ctx.Err()
-		case r.queue.turn <- struct{}{}:
-			if len(w.done) == 0 {
-				r.writeGroup(w.GetRoute())
+		case turn <- struct{}{}:
+			if w.taken.Load() {
+				<-turn
+			} else {
+				r.runGroup(w.GetRoute())
 			}
-			<-r.queue.turn
+			if len(w.done) > 0 {
+				return <-w.done
+			}
 		}
-	}
-	return <-w.done
-}
-
-// writeGroup runs waiting writes with the given route. One impatient client must not fail the
-// others, so it has no request's context.
-func (r *replica) writeGroup(route *datanode.Route) {
-	sameRoute := func(w *queuedWrite) bool {
-		return w.GetRoute().GetLeaderEpoch() == route.GetLeaderEpoch() && w.GetRoute().GetSchemaVersion() == route.GetSchemaVersion()
-	}
-	if round := r.s.pacer.Join(); round != nil {
-		defer round.Leave()
-		r.s.metrics.pacedGroups.Inc()
-	}
-	var group, early []*queuedWrite
-	admitted := false
-	_, err := r.appendAsLeader(r.s.aborted, route, func(log logWriter) error {
-		if r.applied().Seq < r.LogEnd().Seq {
-			return nil // the rest of the log may have first attempts, so it is applied first
-		}
-		now := time.Now()
-		admitted = true
-		group, early = splitByVersion(refuseLate(r.queue.take(sameRoute), now), log.version)
-		r.mu.RLock()
-		entries := r.progress.newEntries(group, now)
-		r.mu.RUnlock()
-		for _, e := range entries {
-			e.SchemaVersion = route.GetSchemaVersion()
-			e.OutcomeIsConfirmed = r.followers.haveOtherBuild.Load()
-			r.info.Units.Wrote(sharedlog.EntrySize(e))
-		}
-		return log.append(entries...)
-	})
-	if !admitted && err != nil {
-		group = r.queue.take(sameRoute)
-	}
-	for _, w := range group {
-		w.done <- err
-	}
-	for _, w := range early {
-		w.done <- cmp.Or(err, w.versionError(r.info.Region, r.dataVersionToLog()))
 	}
 }
 
-// newEntries returns an entry for each write that is not a retry. p must have the whole log.
-func (p *progress) newEntries(group []*queuedWrite, now time.Time) []*datanodepb.Entry {
+// newEntries returns an entry for each write that is not a retry of an applied one.
+func newEntries(applied *writeids.Table, group []*queuedWrite, now time.Time) []*datanodepb.Entry {
 	entries := make([]*datanodepb.Entry, 0, len(group))
 	for _, w := range group {
 		e := &datanodepb.Entry{Key: w.GetKey(), Value: w.GetValue(), WriteId: w.GetWriteId(), TimeMs: now.UnixMilli()}
 		// The search of the group is bounded, and apply skips a retry that it has missed.
-		if !p.isRetry(e, entries[max(0, len(entries)-maxBatchWrites):]) {
+		if !applied.Contains(e.GetWriteId()) && !hasWriteID(entries[max(0, len(entries)-maxBatchWrites):], e.GetWriteId()) {
 			entries = append(entries, e)
 		}
 	}

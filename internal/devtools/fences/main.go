@@ -220,7 +220,8 @@ var safetyChecks = append(withLeaderSchedules(slices.Concat([]safetyCheck{
 		module: ".", file: "client/datanode/instruct.go", pkg: "./client/datanode", test: "TestLateDrop",
 		original: "case uint64(s.ID) != replica:", mutated: "case false:",
 	},
-}, schemaChecks, restoreChecks, dataVersionChecks, deletionChecks, sharedChecks, objectLogChecks, sharedNodeChecks, outcomeChecks)), rareLeaderChecks...)
+}, schemaChecks, restoreChecks, dataVersionChecks, deletionChecks, sharedChecks, objectLogChecks, sharedNodeChecks, outcomeChecks,
+	pipelineChecks)), rareLeaderChecks...)
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"hash/maphash"
 	"math"
+	"sync"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -94,8 +95,10 @@ func (h History) WriteInto(header *datanodepb.SnapshotHeader) {
 	header.ProtoReflect().SetUnknown(encoded)
 }
 
-// Table is a History that can be searched and extended. It is not safe for concurrent use.
+// Table is a History that can be searched and extended. Only Contains may run beside a change.
 type Table struct {
+	// mu is held for a change, and for Contains.
+	mu sync.Mutex
 	History
 	// offsets has the writes by the hashes of their ids. They count the expired bytes too.
 	offsets map[uint64]int
@@ -157,15 +160,31 @@ func (t *Table) Get(id []byte) (Outcome, bool) {
 	return w.Outcome, bytes.Equal(w.id, id)
 }
 
+// Contains reports whether the Table has a write.
+func (t *Table) Contains(id []byte) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	_, found := t.Get(id)
+	return found
+}
+
 // Add calls Expire, and adds a write.
 func (t *Table) Add(id []byte, timeMs int64, outcome Outcome) {
-	t.Expire(timeMs)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.expire(timeMs)
 	t.push(write{id, timeMs, outcome})
 }
 
 // Expire forgets the writes that are more than Lifetime away from a time. So a clock that was far
 // ahead doesn't keep all later writes either.
 func (t *Table) Expire(timeMs int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.expire(timeMs)
+}
+
+func (t *Table) expire(timeMs int64) {
 	for len(t.packed) > 0 {
 		w, next := t.at(0)
 		if max(timeMs-w.timeMs, w.timeMs-timeMs) <= Lifetime.Milliseconds() {
@@ -186,4 +205,9 @@ func (t *Table) push(w write) {
 }
 
 // ChangeClock shifts all writes so that the last one is at nowMs, for the clock of a new leader.
-func (t *Table) ChangeClock(nowMs int64) { t.shift, t.lastMs = t.shift+nowMs-t.lastMs, nowMs }
+func (t *Table) ChangeClock(nowMs int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.shift += nowMs - t.lastMs
+	t.lastMs = nowMs
+}

@@ -55,6 +55,16 @@ var faults = []fault{
 		bounds: "REPLICAS=2 WRITES=1 EPOCHS=1 MIN_IN_SYNC=2", property: minimum,
 	},
 	{
+		name:     "a restarted follower takes a pipelined request",
+		original: " && HAS(leader[r].sameProcess, f))", mutated: ")",
+		bounds: oldDisk + " PIPELINE=1", property: fenced,
+	},
+	{
+		name:     "a request does not wait until the pipeline has drained",
+		original: "    FOLLOWS(r, f) && DRAINED(r, f) ->", mutated: "    FOLLOWS(r, f) ->",
+		bounds: oldDisk + " PIPELINE=1", property: saved,
+	},
+	{
 		name:     "followers accept an older epoch",
 		original: "(e > disk[f].epoch || ", mutated: "(e != disk[f].epoch || ",
 		bounds: election, property: complete,

@@ -32,6 +32,9 @@
 #ifndef LOST_ACKS
 #define LOST_ACKS 0 /* 1: the Ack of a follower may get lost */
 #endif
+#ifndef PIPELINE
+#define PIPELINE 0 /* 1: a leader may have several requests to a follower in flight */
+#endif
 #ifndef READS
 #define READS 0 /* 1: clients read, one at a time */
 #endif
@@ -135,6 +138,7 @@ typedef Leadership {
   byte inherited;   /* the length of the log when the leadership began */
   byte committed;   /* the last entry that this or an earlier leader may have acknowledged */
   byte match[3];    /* the length of each follower's log in its last Ack */
+  byte lateAck[3];  /* the same length in the Ack of a pipelined request that is in flight, or 0 */
   byte compared;    /* the followers that have sent an Ack */
   byte sameProcess; /* the followers that still run the incarnation of their last Ack */
   byte trusted;     /* the followers whose last Ack has the incarnation that was known under a lease */
@@ -320,6 +324,9 @@ inline stopLeading(r) {
   leader[r].match[0] = 0;
   leader[r].match[1] = 0;
   leader[r].match[2] = 0;
+  leader[r].lateAck[0] = 0;
+  leader[r].lateAck[1] = 0;
+  leader[r].lateAck[2] = 0;
   leader[r].compared = 0;
   leader[r].sameProcess = 0;
   leader[r].trusted = 0;
@@ -560,10 +567,13 @@ inline recordAck(r, f) {
   EPOCH_OF(END(disk[r].log)) < leader[r].config.epoch && COUNT(disk[r].log) >= COUNT(disk[f].log))
 #define FOLLOWS(r, f) (HAS(FOLLOWERS(r), f) && ACCEPTS(f, leader[r].config.epoch) && !CONTRADICTS(r, f))
 
+/* A request that any process of the follower may take must wait until no pipelined request is in flight. */
+#define DRAINED(r, f) (leader[r].lateAck[f] == 0)
+
 /* The leader sends one request to a follower, and gets its Ack. It resigns if the follower has more entries of its epoch. */
 inline Replicate(r, f) {
   d_step {
-    FOLLOWS(r, f) ->
+    FOLLOWS(r, f) && DRAINED(r, f) ->
     step(Replicate, r);
     printf(">     to replica %d in epoch %d\n", f, leader[r].config.epoch);
     follow(r, f);
@@ -588,10 +598,64 @@ inline Contradict(r, f) {
 /* A follower takes a request, but its Ack is lost. */
 inline LoseAck(r, f) {
   d_step {
-    LOST_ACKS && FOLLOWS(r, f) ->
+    LOST_ACKS && FOLLOWS(r, f) && DRAINED(r, f) ->
     step(LoseAck, r);
     printf(">     from replica %d in epoch %d\n", f, leader[r].config.epoch);
     follow(r, f)
+  }
+}
+
+/* ---- Pipelining ---- */
+
+/* Only the process that has sent the last Ack follows a pipelined request. */
+#define FOLLOWS_BATCH(r, f) (PIPELINE && FOLLOWS(r, f) && HAS(leader[r].compared, f) && HAS(leader[r].sameProcess, f))
+
+/* A follower takes a pipelined request. Its Ack stays in flight, also beyond a restart of the follower. An earlier Ack in flight hides it. */
+inline SendBatch(r, f) {
+  d_step {
+    FOLLOWS_BATCH(r, f) ->
+    step(SendBatch, r);
+    printf(">     to replica %d in epoch %d\n", f, leader[r].config.epoch);
+    follow(r, f);
+    if
+    :: DRAINED(r, f) -> leader[r].lateAck[f] = COUNT(disk[f].log)
+    :: else
+    fi
+  }
+}
+
+/* A follower takes a pipelined request, whose Ack overtakes the Ack in flight. */
+inline OvertakeBatch(r, f) {
+  d_step {
+    FOLLOWS_BATCH(r, f) && !DRAINED(r, f) ->
+    step(OvertakeBatch, r);
+    printf(">     to replica %d in epoch %d\n", f, leader[r].config.epoch);
+    follow(r, f);
+    recordAck(r, f)
+  }
+}
+
+/* The Ack in flight arrives. It never lowers the match. */
+inline ReceiveBatchAck(r, f) {
+  d_step {
+    !DRAINED(r, f) ->
+    step(ReceiveBatchAck, r);
+    printf(">     from replica %d, up to entry %d\n", f, leader[r].lateAck[f]);
+    if
+    :: leader[r].lateAck[f] > leader[r].match[f] -> leader[r].match[f] = leader[r].lateAck[f]
+    :: else
+    fi;
+    leader[r].lateAck[f] = 0;
+    refresh(r)
+  }
+}
+
+/* A pipelined request fails, and the leader ignores the Acks in flight. */
+inline AbortPipeline(r, f) {
+  d_step {
+    !DRAINED(r, f) ->
+    step(AbortPipeline, r);
+    leader[r].lateAck[f] = 0
   }
 }
 
@@ -983,6 +1047,10 @@ end:
   :: Replicate(r, other)
   :: Contradict(r, other)
   :: LoseAck(r, other)
+  :: SendBatch(r, other)
+  :: OvertakeBatch(r, other)
+  :: ReceiveBatchAck(r, other)
+  :: AbortPipeline(r, other)
   :: RequestChange(r, (ONLY(r) | ONLY(other)))
   :: DropReplica(r, other)
   od

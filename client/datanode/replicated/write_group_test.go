@@ -1,0 +1,56 @@
+package replicated
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
+)
+
+// Further groups arrive while the engine hangs in an earlier one.
+func TestPipelinedLeaderWithAHangingEngineIsReplaced(t *testing.T) {
+	simulateDistance(t, onDisk, 1, func(t *testing.T, c *cluster) {
+		leader, _ := c.rolesOfFirstRegion()
+		hanging, release := context.WithCancel(t.Context())
+		defer release()
+		leader.faults.set("Batch", func() error {
+			<-hanging.Done()
+			return nil
+		})
+		c.medianRoundTrips(4, 100*time.Millisecond, c.writeKey)
+		if successor, _ := c.rolesOfFirstRegion(); successor == leader {
+			t.Errorf("node %d still leads", leader.id)
+		}
+	})
+}
+
+// repeatWrites is an interceptor that sends each write again while its first attempt is in flight.
+func repeatWrites(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, o ...grpc.CallOption) error {
+	if _, ok := request.(*datanodepb.WriteRequest); !ok {
+		return call(ctx, method, request, reply, conn, o...)
+	}
+	retried := make(chan error)
+	time.AfterFunc(zoneRoundTrip/2, func() { retried <- call(ctx, method, request, &datanodepb.WriteResponse{}, conn) })
+	err := call(ctx, method, request, reply, conn)
+	return errors.Join(err, <-retried)
+}
+
+func TestRetryOfAWriteInFlightIsNotLogged(t *testing.T) {
+	simulateDistance(t, inMemory, 1, func(t *testing.T, c *cluster) {
+		cfg := c.clientConfig(c.net.Host(readerHost))
+		db, err := NewClient(cfg, append(cfg.DialOptions, grpc.WithChainUnaryInterceptor(repeatWrites))...)
+		c.must(err)
+		defer db.Close()
+		leader, _ := c.rolesOfFirstRegion()
+		before := c.metric(leader, "applied_entries_total")
+		_, err = db.Write(t.Context(), "t", "k", nil)
+		c.must(err)
+		if logged := c.metric(leader, "applied_entries_total") - before; logged != 1 {
+			t.Errorf("the leader has logged %d entries, want 1", logged)
+		}
+	})
+}
