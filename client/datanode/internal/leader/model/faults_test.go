@@ -23,6 +23,7 @@ const (
 	saved        = "RemovedWritesAreSaved"
 	minimum      = "MinimumHasWrite"
 	logsMatch    = "LogsMatch"
+	noRollback   = "RestartsSaveNothing"
 )
 
 // Small bounds keep the searches for faults short.
@@ -53,6 +54,11 @@ var faults = []fault{
 		name:     "no check of the minimum before the acknowledgement",
 		original: " && HAS_MINIMUM(r)", mutated: "",
 		bounds: "REPLICAS=2 WRITES=1 EPOCHS=1 MIN_IN_SYNC=2", property: minimum,
+	},
+	{
+		name:     "a leader sends entries before they are durable",
+		original: "restarts++;", mutated: "restarts++; disk[r].log = (LEADS(r) -> UP_TO(disk[r].log, leader[r].committed) : disk[r].log);",
+		bounds: "WRITES=1 ELECTIONS=0 CHANGES=0 RESTARTS=1 FORKS=1", property: noRollback,
 	},
 	{
 		name:     "a restarted follower takes a pipelined request",

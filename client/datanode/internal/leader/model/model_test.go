@@ -27,6 +27,7 @@ var searches = []search{
 	{"old-disk-epochs", "REPLICAS=2 EPOCHS=3 CHANGES=0 FORKS=1 SETBACKS=1 LATE_IMAGE=1", "Fork SavedWrite Resignation"},
 	{"removal", "REPLICAS=2 ELECTIONS=0 RESTARTS=1 FORKS=1 SETBACKS=1 MOVES=1", "Fork SavedWrite DropReplica"},
 	{"addition", "REPLICAS=2 FIRST_MEMBERS=1 ELECTIONS=0 CHANGES=3 FORKS=1 SETBACKS=1 MOVES=1", "AddReplica Join Fork SavedWrite DropReplica"},
+	{"power-cut", "ELECTIONS=0 CHANGES=0 RESTARTS=1 FORKS=1 PIPELINE=1", "Restart Fork ReceiveBatchAck"},
 	{"pipeline", "CHANGES=0 PIPELINE=1", "OvertakeBatch ReceiveBatchAck WriteWithoutLease"},
 	{"pipeline-restarts", "REPLICAS=2 WRITES=1 RESTARTS=1 READS=1 PIPELINE=1", "ReceiveBatchAck Restart ReadWithoutLease"},
 	{"pipeline-old-disk", "REPLICAS=2 EPOCHS=3 CHANGES=0 FORKS=1 SETBACKS=1 PIPELINE=1", "ReceiveBatchAck Fork SavedWrite VerifiedByFollowing"},

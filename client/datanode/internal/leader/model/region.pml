@@ -1074,12 +1074,16 @@ end:
 #define ELECTABLE_ARE_COMPLETE (mayLoseWrites || (IS_COMPLETE(0) && IS_COMPLETE(1) && IS_COMPLETE(2)))
 #define POSITIONS_ARE_UNIQUE   (!(COLLIDE(0, 1) || COLLIDE(0, 2) || COLLIDE(1, 2)))
 
+/* A rollback folder needs an operator. Restarts alone must cause none. */
+#define RESTARTS_SAVE_NOTHING (setbacks > 0 || elections > 0 || (disk[0].saved | disk[1].saved | disk[2].saved) == 0)
+
 /* These properties hold in each state. The steps check the others. */
 proctype invariants() {
 end:
   if
   :: d_step { !ELECTABLE_ARE_COMPLETE -> fail(ElectableReplicasAreComplete) }
   :: d_step { !POSITIONS_ARE_UNIQUE -> fail(LogsMatch) }
+  :: d_step { !RESTARTS_SAVE_NOTHING -> fail(RestartsSaveNothing) }
   fi
 }
 
