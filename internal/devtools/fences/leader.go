@@ -23,6 +23,11 @@ var rareLeaderChecks = []safetyCheck{
 		original: "|| len(forks) == 0", mutated: "|| true",
 	},
 	{
+		name:   "a restarted follower refuses the pipeline of its earlier process",
+		module: ".", file: leaderRules + "replica.go", pkg: "./client/datanode", test: "TestFollowRefusesABatchForAnotherProcess",
+		original: "route.GetFollowerIncarnation() == incarnation", mutated: "true",
+	},
+	{
 		name:   "an exclusive request waits until the pipeline has drained",
 		module: ".", file: leaderRules + "follower.go", pkg: "./" + leaderRules, test: "TestTranscripts",
 		original: " || f.pipeline.inFlight > 0", mutated: "",

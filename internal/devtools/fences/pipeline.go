@@ -3,11 +3,6 @@ package main
 // pipelineChecks guard several requests in flight to one follower.
 var pipelineChecks = []safetyCheck{
 	{
-		name:   "a restarted follower refuses the pipeline of its earlier process",
-		module: ".", file: leaderRules + "replica.go", pkg: "./client/datanode", test: "TestFollowRefusesABatchForAnotherProcess",
-		original: "route.GetFollowerIncarnation() == incarnation", mutated: "true",
-	},
-	{
 		name:   "an exclusive request ends the waiting batches of a pipeline",
 		module: ".", file: "client/datanode/replicated/pipeline_follower.go", pkg: "./client/datanode/replicated", test: "TestExclusiveRequestEndsWaitingBatches",
 		original: "b.requests = nil", mutated: "",
