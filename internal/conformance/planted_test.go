@@ -43,7 +43,7 @@ var basicFaults = map[string]fault{
 }
 
 var strictFaults = map[string]fault{
-	"repeats retries":            {API, "retry", "replicated/progress.go", "p.isRetry(e, entries[:i])", "i < 0"},
+	"repeats retries":            {API, "retry", "internal/writeids/table.go", "return found", "return found && false"},
 	"dirty reads":                {InSync, "dirty-read", "read.go", "read(acknowledged)", "read(m.state(l.region.id).LogEnd)"},
 	"skips joining followers":    {CatchUp, "join", leaderRules + "follower.go", "f.config.GetInSync() || f.joining }", "f.config.GetInSync() }"},
 	"leads on an old disk":       {CatchUp, "old-disk", leaderRules + "follower.go", "case end > r.LogEnd:", "case false:"},

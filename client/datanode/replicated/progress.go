@@ -201,8 +201,7 @@ func applyUnrefused(all Batch, to applier) error {
 }
 
 func (p *progress) isRetry(e *datanodepb.Entry, batch []*datanodepb.Entry) bool {
-	_, known := p.ids.Get(e.GetWriteId())
-	return known || hasWriteID(batch, e.GetWriteId())
+	return p.ids.Contains(e.GetWriteId()) || hasWriteID(batch, e.GetWriteId())
 }
 
 func hasWriteID(entries []*datanodepb.Entry, id []byte) bool {
