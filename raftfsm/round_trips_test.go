@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// load describes independent clients. Each pauses for a random time of up to pause before a request.
+// load describes independent clients. Each pauses for a random time of up to pause before a
+// request.
 type load struct {
 	clients int
 	pause   time.Duration

@@ -258,9 +258,9 @@ func (p *pipeline) receive() {
 	}
 }
 
-// isRestartFaster reports whether the follower would store the entries in flight sooner if raft sent
-// them again in one request. That is so when its disk has become slow while the window was wide.
-// serviceTime is how long it now needs for each request.
+// isRestartFaster reports whether the follower would store the entries in flight sooner if raft
+// sent them again in one request. That is so when its disk has become slow while the window was
+// wide. serviceTime is how long it now needs for each request.
 func (p *pipeline) isRestartFaster(serviceTime time.Duration) bool {
 	// The follower completes a request or two of a closed connection, and then the new one.
 	const restartRequests, restartRoundTrips = 3, 4

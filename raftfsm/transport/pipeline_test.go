@@ -153,7 +153,8 @@ func (f *pipelineFixture) expectNoRequest(what string) {
 	}
 }
 
-// A healthy follower responds one round trip after each request, whatever the gaps between them are.
+// A healthy follower responds one round trip after each request, whatever the gaps between them
+// are.
 func TestBurstAfterAPauseKeepsThePipeline(t *testing.T) {
 	withPipeline(t, func(f *pipelineFixture) {
 		const roundTrip, requests = 80 * time.Millisecond, 40

@@ -15,8 +15,8 @@ type progressTracker struct {
 
 // Progress is the replication progress and latency of one follower.
 type Progress struct {
-	// Sent counts the AppendEntries requests that carried entries. pendingSince is when the wait for
-	// the next response began, or zero if none is in flight.
+	// Sent counts the AppendEntries requests that carried entries. pendingSince is when the wait
+	// for the next response began, or zero if none is in flight.
 	Sent         uint64
 	pendingSince time.Time
 	// Stored is the latest request that the follower has acknowledged. Took is its round-trip time.

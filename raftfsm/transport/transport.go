@@ -58,8 +58,8 @@ type Transport struct {
 	TimeoutNowLimit time.Duration
 	// RoundTrip, if set, returns the usual round trip to member id. It extends TimeoutNowLimit.
 	RoundTrip func(id raft.ServerID) time.Duration
-	// FastestRoundTrip, if set, returns the round trip of the idle network to member id. Without it,
-	// only one request with entries is in flight.
+	// FastestRoundTrip, if set, returns the round trip of the idle network to member id. Without
+	// it, only one request with entries is in flight.
 	FastestRoundTrip func(id raft.ServerID) time.Duration
 	// BeforeTimeoutNow, if set, is called before each TimeoutNow RPC. Tests use it to delay a
 	// leadership transfer.

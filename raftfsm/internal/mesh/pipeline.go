@@ -3,8 +3,8 @@ package mesh
 import "time"
 
 const (
-	// PipelineDepth is the highest number of log entries that a metasrv leader proposes in one round
-	// trip.
+	// PipelineDepth is the highest number of log entries that a metasrv leader proposes in one
+	// round trip.
 	PipelineDepth = 16
 	// MinPipelinedRoundTrip is the shortest round trip at which requests overlap. Below it, larger
 	// batches save more time than overlapping does.
