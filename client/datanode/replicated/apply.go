@@ -55,7 +55,7 @@ func (r *replica) applyCommitted(last uint64) error {
 		if r.turn.Acquire(r.ctx, 1) != nil {
 			return context.Cause(r.ctx)
 		}
-		if err := r.applyAndEndTurn(); err != nil {
+		if err := r.applyAndEndTurn(math.MaxUint64); err != nil {
 			return err
 		}
 	}
@@ -67,20 +67,29 @@ func (r *replica) applyCommitted(last uint64) error {
 func (r *replica) applySome() error {
 	const batches = 3
 	for range batches {
-		if !r.canApply(math.MaxUint64) || !r.turn.TryAcquire(1) {
+		// The sync keeps an engine from getting ahead of an outcome that depends on the build. A
+		// pipelined request may bring further outcomes meanwhile, so those entries wait.
+		r.compareMu.Lock()
+		last := r.applicable()
+		r.compareMu.Unlock()
+		if err := r.syncOutcomes(); err != nil {
+			return err
+		}
+		if !r.canApply(last) || !r.turn.TryAcquire(1) {
 			break
 		}
-		if err := r.applyAndEndTurn(); err != nil {
+		if err := r.applyAndEndTurn(last); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// applyAndEndTurn applies one batch. A snapshot or a hash that is due inherits the caller's turn.
-func (r *replica) applyAndEndTurn() error {
+// applyAndEndTurn applies one batch, at most up to the entry limit. A snapshot or a hash that is
+// due inherits the caller's turn.
+func (r *replica) applyAndEndTurn(limit uint64) error {
 	var work func()
-	entries, err := r.applyBatch()
+	entries, err := r.applyBatch(limit)
 	if err != nil && !errors.Is(err, errIntentNotSynced) {
 		err = r.fail(err)
 	} else if len(entries) > 0 {
@@ -99,9 +108,9 @@ func (r *replica) applyAndEndTurn() error {
 
 // applyBatch applies some committed entries, and stops after a request for a hash. It returns no
 // entries if the replica is blocked.
-func (r *replica) applyBatch() ([]*datanodepb.Entry, error) {
+func (r *replica) applyBatch(limit uint64) ([]*datanodepb.Entry, error) {
 	after := r.applied().Seq
-	last := min(r.applicable(), after+maxRefusals)
+	last := min(r.applicable(), after+maxRefusals, limit)
 	if last <= after || r.blocked.Load() != nil {
 		return nil, r.ctx.Err()
 	}

@@ -98,6 +98,13 @@ func (w *window) add(previous, end datanode.Position, entries []*datanodepb.Entr
 	w.end = end
 }
 
+// close makes the next group wait until the log is applied.
+func (w *window) close() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.end = datanode.Position{}
+}
+
 // trim forgets the entries up to applied.
 func (w *window) trim(applied uint64) {
 	w.mu.Lock()

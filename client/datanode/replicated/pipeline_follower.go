@@ -11,8 +11,8 @@ import (
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
-// reorderTimeout is how long a batch waits for the earlier ones.
-const reorderTimeout = 30 * time.Second
+// reorderTimeout is how long a batch waits for the earlier ones, which may take that long.
+const reorderTimeout = sendTimeout
 
 var errPipelineClosed = metasrv.ErrNotReady.With("the follower lacks the requests before this pipelined one")
 

@@ -3,6 +3,8 @@ package replicated
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/metasrv/metasrv/client/datanode"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
@@ -51,4 +53,17 @@ func TestExclusiveRequestEndsWaitingBatches(t *testing.T) {
 	if _, err := r.receiveInOrder(stale); !errors.Is(err, errPipelineClosed) {
 		t.Errorf("got %v, and the log ends at %v", err, r.LogEnd())
 	}
+}
+
+// A large batch can take minutes on a slow link, and a failure of the next one would cancel it.
+func TestBatchWaitsForASlowEarlierOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		first, second := newBatch(2, 7), newBatch(3, 7)
+		r := newPipelinedFollower(t, first, second)
+		r.s.stopped = t.Context()
+		time.AfterFunc(sendTimeout-time.Second, func() { _, _ = r.receiveInOrder(first) })
+		if err := r.awaitEarlierBatches(t.Context(), second); err != nil {
+			t.Error(err)
+		}
+	})
 }

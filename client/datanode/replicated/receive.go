@@ -96,8 +96,7 @@ func (r *replica) admitEntries(entries []*datanodepb.Entry) error {
 
 // completeAppend applies entries, and adds the recorded outcomes to a response with an Ack.
 func (r *replica) completeAppend(request *datanodepb.AppendRequest, resp *datanodepb.AppendResponse) error {
-	// The first sync keeps an engine from getting ahead of an outcome that depends on the build.
-	if err := cmp.Or(r.syncOutcomes(), r.applySome(), r.syncOutcomes()); err != nil {
+	if err := cmp.Or(r.applySome(), r.syncOutcomes()); err != nil {
 		return err
 	}
 	matched := resp.GetAck().GetLogSequence()

@@ -34,7 +34,7 @@ func (r *replica) runGroup(route *datanode.Route) {
 		r.s.metrics.pacedGroups.Inc()
 	}
 	_, err := r.appendAsLeader(r.s.aborted, route, g.store)
-	g.leaveWindow()
+	g.leaveWindow(err)
 	hasTurn := g.nextTurn == nil || g.nextTurn.Stop()
 	g.respond(err)
 	if hasTurn {
@@ -107,9 +107,13 @@ func (g *writeGroup) take(end datanode.Position, overlaps bool) []*queuedWrite {
 	})
 }
 
-// leaveWindow frees the group's part of the window.
-func (g *writeGroup) leaveWindow() {
+// leaveWindow frees the group's part of the window. After an error, the group's entries may still
+// be in flight, so no further group overlaps them.
+func (g *writeGroup) leaveWindow(err error) {
 	r := g.r
+	if err != nil && g.nextTurn != nil {
+		r.window.close()
+	}
 	if g.reserved > 0 {
 		r.window.release(r.s.pipelineBytes, g.reserved)
 	}

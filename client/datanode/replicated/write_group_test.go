@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/metasrv/metasrv/client/datanode"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
@@ -53,4 +54,19 @@ func TestRetryOfAWriteInFlightIsNotLogged(t *testing.T) {
 			t.Errorf("the leader has logged %d entries, want 1", logged)
 		}
 	})
+}
+
+// The memory of a failed group is no longer counted, although its entries may still be in flight.
+func TestNoGroupOverlapsAFailedOne(t *testing.T) {
+	n := newLocalNode(t, countersProgram(1<<20))
+	r := n.replica(1)
+	end := datanode.Position{Epoch: 1, Seq: 1}
+	for _, err := range []error{nil, context.DeadlineExceeded} {
+		r.window.add(datanode.Position{}, end, []*datanodepb.Entry{{WriteId: []byte("id")}})
+		g := &writeGroup{r: r, nextTurn: time.NewTimer(time.Hour)}
+		g.leaveWindow(err)
+		if mayOverlap := r.window.start(end) <= r.applied().Seq; mayOverlap != (err == nil) {
+			t.Errorf("after the result %v, the next group may overlap: %v", err, mayOverlap)
+		}
+	}
 }

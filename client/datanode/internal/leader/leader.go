@@ -72,8 +72,10 @@ type Leader struct {
 	followers     []*Follower
 	// last is the end of the local log. All required followers have it up to committed.
 	last, committed uint64
-	// gracePeriod is the extra time that followers get, because the latest write was slow here too.
+	// gracePeriod is the extra time that followers get, because a write was slow here too. It lasts
+	// at least until that write, the entry slowWrite, is committed.
 	gracePeriod time.Duration
+	slowWrite   uint64
 	// pendingChange is the change of the in-sync set whose outcome is unknown, or nil.
 	// leasedAtRequest is false if it was requested before the first lease.
 	pendingChange   *metasrvpb.InSyncChange

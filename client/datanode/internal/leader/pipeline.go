@@ -93,7 +93,7 @@ func (l *Leader) ReceiveBatch(f *Follower, b *Batch, r Response, now Now) {
 	err := l.checkResponse(f, r)
 	switch {
 	case f.pipeline.aborted:
-	case err != nil, r.Ack.GetLogSequence() < b.Last:
+	case err != nil, r.Ack.GetLogSequence() < b.Last, r.Ack.GetIncarnation() != f.incarnation:
 		f.abortPipeline()
 	default:
 		f.acknowledgeBatch(b, r.Ack, now.Time)
@@ -110,10 +110,11 @@ func (f *Follower) abortPipeline() {
 	f.l.out.Aborted = append(f.l.out.Aborted, f)
 }
 
-// acknowledgeBatch records an Ack of the process that has sent the previous Ack.
+// acknowledgeBatch records an Ack of the process that has sent the previous Ack. It counts only
+// for b: the follower may have stored the entries of later batches, but not yet their outcomes.
 func (f *Follower) acknowledgeBatch(b *Batch, ack *datanodepb.Ack, at time.Time) {
-	if ack.GetLogSequence() > f.match.Seq {
-		f.match = Position{ack.GetLogEpoch(), ack.GetLogSequence()}
+	if b.Last > f.match.Seq {
+		f.match = Position{ack.GetLogEpoch(), b.Last}
 		f.noteProgress()
 		f.transferredAt = at // the later batches have queued behind this one
 	}

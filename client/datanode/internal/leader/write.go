@@ -65,7 +65,11 @@ func (l *Leader) Append(w Write) *Request {
 	r := &Request{steps: afterAppend, index: w.LogEnd, grace: min(slowdownFactor*w.Took, maxGracePeriod)}
 	if w.LogEnd > l.last {
 		l.last = w.LogEnd
-		l.gracePeriod = r.grace
+		if l.committed >= l.slowWrite || r.grace > l.gracePeriod {
+			l.gracePeriod = r.grace
+			l.slowWrite = w.LogEnd
+		}
+		r.grace = l.gracePeriod
 		l.out.Send = append(l.out.Send, l.followers...)
 	}
 	if w.Empty {
