@@ -22,8 +22,9 @@ type RollbackStore interface {
 // RollbackReplica is a Replica that saves writes by itself, for the reason that RollbackStore
 // gives. For other replicas, the Node copies the whole folder.
 type RollbackReplica interface {
-	// SaveRollback writes at least the entries after the given position into the folder dir. The
-	// log may lack that position. The Node syncs the files.
+	// SaveRollback writes at least the entries after the given position into the folder dir. If the
+	// log lacks that position, earlier entries may differ too, so it should save them all. The Node
+	// syncs the files.
 	SaveRollback(ctx context.Context, after Position, dir string) error
 }
 

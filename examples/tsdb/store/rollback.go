@@ -17,13 +17,14 @@ import (
 const rollbackReadBytes = 1 << 20
 
 // SaveRollback writes the log records after a position into the folder dir, as writes.jsonl. If the
-// log doesn't reach back that far, it saves a copy of the replica's file instead.
+// log lacks that position or doesn't reach back that far, it saves a copy of the replica's file
+// instead.
 func (r *Replica) SaveRollback(ctx context.Context, after Position, dir string) error {
 	common, err := r.LastCommonPosition(ctx, after)
 	if err != nil {
 		return err
 	}
-	if common.Seq+1 < r.State().LogFirst {
+	if common != after || common.Seq+1 < r.State().LogFirst {
 		return r.copyInto(ctx, dir)
 	}
 	return datanode.WriteRollbackLog(dir, func(w io.Writer) error { return r.encodeLog(ctx, common.Seq+1, w) })

@@ -35,6 +35,13 @@ func testSaveRollback(t *testing.T, r *store.Replica) {
 		t.Errorf("saved: %s, %v", lines, err)
 	}
 
+	// The log lacks this position, so the other log may lack even the first record.
+	dir := t.TempDir()
+	must(t, r.SaveRollback(t.Context(), store.Position{Epoch: 3, Seq: 1}, dir))
+	if whole, _ := filepath.Glob(filepath.Join(dir, "*.db")); len(whole) != 1 || numberIn(t, whole[0], "SELECT count(c0) FROM data") != 3 {
+		t.Errorf("the copies are %v, want one with all rows", whole)
+	}
+
 	unlogged := []store.Write{{ID: []byte("d"), Rows: rowsOf(t, keyed(), []any{"d", int64(1), 0.5})}}
 	if _, err := r.Append(t.Context(), 2, unlogged, false, 3); err != nil {
 		t.Fatal(err)

@@ -173,8 +173,10 @@ func (n *node) store(epoch uint64, log entries) {
 func (n *node) save(forks []*metasrvpb.Fork) {
 	if after := SaveAfter(n.log.end(), n.followed, forks); after != n.log.end() {
 		n.note("node %d saves its log after %v", n.id, format(after))
+		// As in the stores, a log that lacks the position is saved whole.
+		lacks := after.Seq > 0 && (after.Seq > uint64(len(n.log)) || n.log[after.Seq-1].epoch != after.Epoch)
 		for i, e := range n.log {
-			if (Position{e.epoch, uint64(i + 1)}).isAfter(after) {
+			if lacks || (Position{e.epoch, uint64(i + 1)}).isAfter(after) {
 				n.saved |= e.write
 			}
 		}
