@@ -140,12 +140,14 @@ func TestLaggingMemberGetsASnapshot(t *testing.T) {
 		at, leader := c.leader()
 		behind := (at + 1) % 3
 		c.stop(behind)
+		time.Sleep(time.Second) // the append that waits for the member must not hold all entries
 		ctx := within(t, time.Minute)
 		for i := range 300 {
 			mustPut(t, leader, key(i))
 		}
 		eventually(t, "the metasrv leader drops what the checkpoint has", func() bool {
-			return leader.Status().FlushedIndex > 250
+			first, err := leader.storage.store.FirstIndex()
+			return err == nil && first > 250
 		})
 		n := c.start(behind)
 		caughtUp := func() bool { return get(n.View(), key(0)) == "v" && get(n.View(), key(299)) == "v" }

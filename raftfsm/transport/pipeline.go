@@ -239,12 +239,12 @@ func (p *pipeline) receive() {
 			return
 		}
 		err, resp := future.Error(), future.Response()
-		if err != nil {
-			*resp = raft.AppendEntriesResponse{} // raft doesn't look at the error
-		}
 		// A wait shows the follower's speed only as far as the round trip doesn't explain it.
 		wait := min(p.t.Progress(p.id).PendingFor(), time.Since(future.Start())-p.roundTrip())
 		p.complete(resp, err)
+		if err != nil {
+			return // raft would ignore the error, and count the request as contact
+		}
 		select {
 		case p.responses <- future:
 		case <-p.ended:

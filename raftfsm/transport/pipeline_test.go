@@ -73,15 +73,20 @@ func TestSendsAfterARefusalDoNotHang(t *testing.T) {
 	})
 }
 
-// Raft looks only at the response of a pipelined request, and not at its error.
+// Raft looks only at the response of a pipelined request, and not at its error. It would also
+// count a failed request as contact with the follower.
 func TestFailedRequestIsNoAcknowledgement(t *testing.T) {
 	withPipeline(t, func(f *pipelineFixture) {
 		if err := f.send(1, 1); err != nil {
 			f.t.Fatal(err)
 		}
 		f.respond(true, errors.New("the write has failed"))
-		if (<-f.pipeline.Consumer()).Response().Success || f.leader.Progress("b").Stored.Last != 0 {
-			f.t.Error("the entry counts as stored")
+		time.Sleep(time.Second)
+		if len(f.pipeline.Consumer()) > 0 || f.leader.Progress("b").Stored.Last != 0 {
+			f.t.Error("raft got a response, or the entry counts as stored")
+		}
+		if err := f.send(2, 1); !errors.Is(err, raft.ErrPipelineShutdown) {
+			f.t.Errorf("a send after the failure: %v", err)
 		}
 	})
 }
