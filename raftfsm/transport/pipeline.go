@@ -14,7 +14,7 @@ import (
 const (
 	// maxInFlight is the hard limit for the requests of one pipeline that lack a response.
 	maxInFlight = 4 * mesh.PipelineDepth
-	// idleRequestDelay is how long an empty append waits while others are in flight. During a
+	// idleRequestDelay is how long an empty append waits for a response to others. During a
 	// leadership transfer, raft repeats it in a loop until all entries are acknowledged.
 	idleRequestDelay = time.Millisecond
 	// restartTime is about what a new pipeline costs, beyond its round trips.
@@ -89,7 +89,10 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, addr raft.ServerAddr
 // The result is always nil, because raft takes the futures from Consumer.
 func (p *pipeline) AppendEntries(req *raft.AppendEntriesRequest, _ *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	if len(req.Entries) == 0 && p.countInFlight() > 0 {
-		time.Sleep(idleRequestDelay)
+		select {
+		case <-p.responded:
+		case <-time.After(idleRequestDelay):
+		}
 		return nil, p.sendCommitIndex(req.LeaderCommitIndex)
 	}
 	hasMore := p.t.fitEntries(req)
