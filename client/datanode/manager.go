@@ -71,8 +71,8 @@ type Manager struct {
 	// leaderSlots and followerSlots are separate, so that a follower never stalls behind new
 	// writes.
 	leaderSlots, followerSlots *semaphore.Weighted
-	// pipelines is true if the replicas are Pipeliners.
-	pipelines bool
+	// pipelines is true if the replicas are Pipeliners, and stages if they are Stagers.
+	pipelines, stages bool
 
 	// mu is locked last, after region.mu and leadership.mu.
 	mu      sync.Mutex
@@ -93,6 +93,7 @@ func NewManager(cfg ManagerConfig) *Manager {
 	m.fillers, m.firstCopies = map[metasrv.RegionID]*filler{}, semaphore.NewWeighted(maxFirstCopies)
 	m.creations = semaphore.NewWeighted(maxCreations)
 	m.pipelines = supports[batchSender, Pipeliner](cfg.Store)
+	m.stages = supports[stagingStore, Stager](cfg.Store)
 	m.roundTrips = map[uint64]*roundTripFilter{}
 	m.seals = newSealBatch(cfg.Store, cfg.Seals)
 	source, _ := cfg.Heartbeats.(incarnation.Source) // may be nil

@@ -25,6 +25,10 @@ type region struct {
 	forgotten bool
 	// followed is from the last request that this process has followed. storage guards it.
 	followed leader.Followed
+	// writing is the leadership whose write is being stored, and staging describes the staged
+	// entries of a follower. storage guards them.
+	writing *leadership
+	staging leader.Staging
 	// replaced is the last damaged replica that AddLearner has deleted. storage guards it.
 	replaced metasrv.ReplicaID
 	// acknowledged is the last entry that a leader may have acknowledged before its damage, or nil.

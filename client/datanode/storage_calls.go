@@ -121,7 +121,13 @@ func (m *Manager) checkFiles(region metasrv.RegionID) error {
 // storeAssignment makes a durable. All writes of the replica wait for it.
 func (m *Manager) storeAssignment(ctx context.Context, state ReplicaState, a Assignment) error {
 	defer m.calls.watch(state)()
-	a.Config = m.region(state.Region).origin().ConfigToStore(a.Config)
+	g := m.region(state.Region)
+	if a.Epoch > state.Epoch {
+		if err := g.unstage(); err != nil {
+			return err
+		}
+	}
+	a.Config = g.origin().ConfigToStore(a.Config)
 	if m.seals.assign(state, a) {
 		return nil
 	}

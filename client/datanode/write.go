@@ -88,7 +88,7 @@ func (m *Manager) Write(ctx context.Context, route *Route, store func(Append) er
 	a := Append{Epoch: l.epoch, Committed: admission.Committed, Replicated: admission.Replicated}
 	var replication *leader.Request
 	var storeErr error
-	err = m.withStorage(ctx, l.region.id, func(_ *region, before ReplicaState) error {
+	err = m.withStorage(ctx, l.region.id, func(g *region, before ReplicaState) error {
 		began := time.Now() // the followers may wait as long for their slots
 		defer awaitWriteSlot(l.ctx, m.leaderSlots)()
 		if l.ctx.Err() != nil || before.Epoch != l.epoch || !before.Leads() {
@@ -100,7 +100,9 @@ func (m *Manager) Write(ctx context.Context, route *Route, store func(Append) er
 		if err := l.checkRoute((*leader.Leader).CheckAppend); err != nil {
 			return err
 		}
+		g.writing = l
 		storeErr = m.storeWrite(before, true, func() error { return store(a) })
+		g.writing = nil
 		m.recordError(l.region.id, storeErr)
 		end := m.state(l.region.id).LogEnd
 		write := leader.Write{LogEnd: end.Seq, Empty: end == before.LogEnd, Took: time.Since(began)}
@@ -127,24 +129,11 @@ func (m *Manager) Follow(ctx context.Context, route *Route, store func() error) 
 		if err != nil {
 			return err
 		}
-		switch err := m.checkReplica(state, route); {
-		case err != nil:
+		if err := g.checkLeader(state, route); err != nil {
 			return err
-		case state.isFilling():
-			return metasrv.ErrNotReady.With("region %s: the replica has not heard from metasrv yet that the region is in use", g.id)
-		case !leader.MayFollow(route, state.Epoch, state.Role):
-			return state.invalidRoute(fmt.Sprintf("the replica doesn't follow a leader of epoch %d", epoch))
-		case !leader.IsForProcess(route, m.cfg.Heartbeats.Incarnation()):
-			return metasrv.ErrNotReady.With("region %s: the pipelined request is for another process of this datanode", g.id)
-		case leader.Contradicts(route, leader.Position(state.LogEnd)):
-			message := fmt.Sprintf("the region leader's data folder is an older copy: it lacks its own write %d, which replica %s has", state.LogEnd.Seq, state.ID)
-			return &InvalidRouteError{Message: message, Region: g.id, Replica: state.ID, LeaderEpoch: state.Epoch, LostSequence: state.LogEnd.Seq}
-		case epoch > state.Epoch:
-			g.stopLeading(epoch)
-			if state.Epoch, state.Demoted = epoch, false; state.Role == leaderRole {
-				state.Role = followerRole
-			}
-			if err := m.storeAssignment(ctx, state, state.Assignment); err != nil {
+		}
+		if epoch > state.Epoch {
+			if err := g.followEpoch(ctx, state, epoch); err != nil {
 				return err
 			}
 		}
@@ -170,7 +159,49 @@ func (m *Manager) Follow(ctx context.Context, route *Route, store func() error) 
 		}
 		ack = &Ack{LogEpoch: stored.LogEnd.Epoch, LogSequence: stored.LogEnd.Seq, SchemaVersion: stored.schemaVersion(), Incarnation: m.cfg.Heartbeats.Incarnation()}
 		ack.AcceptsPipelining = m.pipelines
+		if m.stages {
+			ack.StageToken = g.staging.Token()
+		}
 		return nil
 	})
 	return ack, err
+}
+
+// checkLeader returns nil if the replica may follow the sender of route. g.storage is held.
+func (g *region) checkLeader(state ReplicaState, route *Route) error {
+	end := leader.Position(state.LogEnd)
+	switch err := g.m.checkReplica(state, route); {
+	case err != nil:
+		return err
+	case state.isFilling():
+		return metasrv.ErrNotReady.With("region %s: the replica has not heard from metasrv yet that the region is in use", g.id)
+	case !leader.MayFollow(route, state.Epoch, state.Role):
+		return state.invalidRoute(fmt.Sprintf("the replica doesn't follow a leader of epoch %d", route.GetLeaderEpoch()))
+	case !leader.IsForProcess(route, g.m.cfg.Heartbeats.Incarnation()):
+		return metasrv.ErrNotReady.With("region %s: the pipelined request is for another process of this datanode", g.id)
+	case leader.Contradicts(route, end):
+		return state.lostWrite("the region leader's data folder is an older copy", end.Seq)
+	}
+	if lost := g.staging.Follow(route, state.Epoch, end); lost != 0 {
+		return state.lostWrite("the region leader has lost power during a write, or its data folder is an older copy", lost)
+	}
+	return nil
+}
+
+// lostWrite returns the refusal that makes a region leader resign.
+func (s ReplicaState) lostWrite(cause string, seq uint64) error {
+	message := fmt.Sprintf("%s: it lacks its own write %d, which replica %s has", cause, seq, s.ID)
+	return &InvalidRouteError{Message: message, Region: s.Region, Replica: s.ID, LeaderEpoch: s.Epoch, LostSequence: seq}
+}
+
+// followEpoch stores a newer epoch that a region leader has named. g.storage is held.
+func (g *region) followEpoch(ctx context.Context, state ReplicaState, epoch uint64) error {
+	g.stopLeading(epoch)
+	a := state.Assignment
+	a.Epoch = epoch
+	a.Demoted = false
+	if a.Role == leaderRole {
+		a.Role = followerRole
+	}
+	return g.m.storeAssignment(ctx, state, a)
 }

@@ -28,7 +28,7 @@ type metrics struct {
 
 	logBytes, appliedEntries, pacedGroups prometheus.Counter
 	sentSnapshotBytes, installedSnapshots prometheus.Counter
-	sentCatchUpBytes                      prometheus.Counter
+	sentCatchUpBytes, stagedGroups        prometheus.Counter
 	damagedReplicas, damagedFiles         prometheus.Counter
 }
 
@@ -56,6 +56,7 @@ func newMetrics() *metrics {
 		logBytes:           counter("log_written_bytes_total", "Bytes of the records written to the log."),
 		appliedEntries:     counter("applied_entries_total", "Log entries applied to state machines."),
 		pacedGroups:        counter("paced_groups_total", "Groups of writes that were delayed to share syncs and messages."),
+		stagedGroups:       counter("staged_groups_total", "Groups of writes that followers have written while their leaders were syncing them."),
 		sentSnapshotBytes:  counter("snapshot_sent_bytes_total", "Bytes of the snapshots sent to other datanodes."),
 		sentCatchUpBytes:   counter("catch_up_sent_bytes_total", "Bytes of the log entries that have reached followers outside the in-sync set."),
 		installedSnapshots: counter("snapshots_installed_total", "Snapshots received from other datanodes."),

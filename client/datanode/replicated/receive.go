@@ -23,6 +23,12 @@ func (s *service) Append(ctx context.Context, request *datanodepb.AppendRequest)
 			return nil, datanode.ToGRPC(err)
 		}
 	}
+	if request.GetRoute().GetStageToken() != 0 {
+		return &datanodepb.AppendResponse{}, datanode.ToGRPC(s.stage(ctx, request))
+	}
+	if request.GetStageId() != 0 && !s.restoreEntries(ctx, request) {
+		return &datanodepb.AppendResponse{LacksStagedEntries: true}, nil
+	}
 	if isPipelined(request) {
 		resp, err := s.followBatch(ctx, request)
 		return resp, datanode.ToGRPC(err)
@@ -53,6 +59,7 @@ func (s *service) follow(ctx context.Context, request *datanodepb.AppendRequest)
 	resp.Ack.Incarnation = ack.GetIncarnation()
 	resp.Ack.SchemaVersion = ack.GetSchemaVersion()
 	resp.Ack.AcceptsPipelining = ack.GetAcceptsPipelining()
+	resp.Ack.StageToken = ack.GetStageToken()
 	if err := r.completeAppend(request, resp); err != nil {
 		return nil, err
 	}

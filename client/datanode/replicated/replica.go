@@ -106,6 +106,8 @@ type replica struct {
 	fetches fetchBackoff
 	intake  intake
 	reorder reorderBuffer
+	// offered is the last request with entries to stage, until another request has named them.
+	offered atomic.Pointer[datanodepb.AppendRequest]
 
 	outcomeState
 	leaderState

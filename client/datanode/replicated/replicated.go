@@ -108,6 +108,8 @@ type program struct {
 	takesSchemas, splits, hashes bool
 	// diskUsage measures the disk of the data folder.
 	diskUsage func(*datanode.Folder) datanode.DiskUsage
+	// afterSync runs after each sync of the log, so that a test can slow it down. It may be nil.
+	afterSync func()
 }
 
 func memoryProgram[M StateMachine](snapshotBytes int64, newMachine func(datanode.ReplicaInfo) M) program {

@@ -113,8 +113,7 @@ func (s *sender) sendEntries(ctx context.Context, after, limit uint64) (*datanod
 	if err != nil {
 		return nil, err
 	}
-	resp := &datanodepb.AppendResponse{}
-	err = s.r.s.streams.Invoke(ctx, s.conn, request, resp)
+	resp, err := s.invoke(ctx, request)
 	if err == nil {
 		err = s.r.compareWithFollower(s.Progress, resp)
 	} else if status.Code(err) == codes.Unavailable && client.Reason(err) == "" {

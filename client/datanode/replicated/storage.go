@@ -67,6 +67,9 @@ func (s *service) openStorage(folder *datanode.Folder, cfg Config) (*storage, er
 		Logger: s.logger,
 		OnSync: func(bytes int, took time.Duration) error {
 			s.metrics.observeSync(bytes, took)
+			if s.afterSync != nil {
+				s.afterSync()
+			}
 			return folder.CheckFiles(0)
 		},
 	})

@@ -34,6 +34,7 @@ type leaderState struct {
 	// schemaEntry is the last entry that appendSchemaEntry has appended.
 	schemaEntry *datanodepb.Entry
 	followers   followers
+	offers      sentOffers
 }
 
 // queuedWrite is a request that waits for the log.
@@ -181,6 +182,8 @@ type logWriter struct {
 	r       *replica
 	epoch   uint64
 	version uint32
+	// mayStage lets the followers write the entries at the same time, if that is worth it.
+	mayStage bool
 }
 
 func (w logWriter) append(entries ...*datanodepb.Entry) error {
@@ -188,8 +191,12 @@ func (w logWriter) append(entries ...*datanodepb.Entry) error {
 		e.Epoch = w.epoch
 		w.r.s.build.stamp(e, w.version)
 	}
-	w.r.noteEntriesToConfirm(w.r.LogEnd().Seq, entries)
-	return w.r.log.Append(w.r.LogEnd(), entries)
+	previous := w.r.LogEnd()
+	w.r.noteEntriesToConfirm(previous.Seq, entries)
+	if w.mayStage && w.r.s.isWorthStaging(entries) {
+		return w.r.log.AppendAndNotify(previous, entries, func() { w.r.offer(previous, entries) })
+	}
+	return w.r.log.Append(previous, entries)
 }
 
 // appendAsLeader calls store in a write of the Node, and then applies the log up to end.
@@ -204,7 +211,7 @@ func (r *replica) appendAsLeader(ctx context.Context, route *datanode.Route, sto
 		}
 		err := cmp.Or(r.checkLogMayGrow(), r.s.storage.noteDataVersion(version))
 		if err == nil {
-			err = store(logWriter{r, epoch, version})
+			err = store(logWriter{r: r, epoch: epoch, version: version})
 		}
 		end = r.LogEnd()
 		return 0, err

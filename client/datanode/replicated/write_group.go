@@ -74,6 +74,7 @@ func (g *writeGroup) store(log logWriter) error {
 		e.OutcomeIsConfirmed = r.followers.haveOtherBuild.Load()
 		r.info.Units.Wrote(sharedlog.EntrySize(e))
 	}
+	log.mayStage = g.round == nil // a busy processor has no time for further messages
 	if err := log.append(entries...); err != nil {
 		return err
 	}

@@ -74,6 +74,25 @@ func (c *Client) Invoke(ctx context.Context, conn *grpc.ClientConn, request, res
 	return conn.Invoke(ctx, c.unaryMethod, request, response, grpc.StaticMethod())
 }
 
+// Notify sends a request that gets no response, and reports whether the request is queued. It
+// doesn't wait, so it sends nothing without a stream, or if the stream's queue is full.
+func (c *Client) Notify(conn *grpc.ClientConn, request proto.Message) bool {
+	l := c.linkOf(conn)
+	if l == nil || proto.Size(request) > maxCallBytes {
+		return false
+	}
+	data, err := proto.MarshalOptions{UseCachedSize: true}.Marshal(request)
+	if err != nil {
+		return false
+	}
+	select {
+	case l.calls <- &datanodepb.Call{Message: data}:
+		return true
+	default:
+		return false
+	}
+}
+
 // linkOf returns a link that the server has accepted, or nil. It opens one in the background.
 func (c *Client) linkOf(conn *grpc.ClientConn) *link {
 	c.mu.Lock()

@@ -124,6 +124,9 @@ func (s *server) dispatch(ctx context.Context, calls []*datanodepb.Call) {
 func (s *server) work(j job) {
 	for ; j.call != nil; j = s.nextJob() {
 		data, err := s.handle(j.ctx, j.call.GetMessage())
+		if j.call.GetId() == 0 {
+			continue
+		}
 		if err != nil {
 			data, _ = proto.Marshal(status.Convert(err).Proto()) // the client notices a failure
 		}

@@ -37,6 +37,8 @@ type Follower struct {
 	// value at the last moment at which the leader had a lease.
 	incarnation, trustedIncarnation uint64
 	ackedAt                         time.Time
+	// stageToken is from the last Ack of an exclusive request.
+	stageToken uint64
 	// A probe is a request that is wanted although nothing is missing. These fields count them.
 	probesWanted, probesSent, probesAnswered uint64
 	// joinProbe is the probe to which it must have responded before it joins the in-sync set.
@@ -155,7 +157,7 @@ type Response struct {
 	LogEnd uint64
 	// Err is not nil after a failure. Disconnected is true if the connection was refused or has
 	// broken. Epoch is the follower's epoch, if it has refused the route. Contradicts is true if
-	// the function of that name was its reason.
+	// the function of that name or Staging.Follow was its reason.
 	Err          error
 	Disconnected bool
 	Epoch        uint64
@@ -205,8 +207,9 @@ func (l *Leader) checkResponse(f *Follower, r Response) error {
 		return fmt.Errorf("it has not stored schema version %d", f.targetSchema)
 	case end > l.inherited.Seq && r.Ack.GetLogEpoch() != l.epoch:
 		return fmt.Errorf("it has kept entry %d of epoch %d, which the region leader lacks", end, r.Ack.GetLogEpoch())
-	case end > r.LogEnd: // a leader stores each entry before it sends it
-		l.out.Resign = fmt.Errorf("region %s: the data folder is an older copy: it has the region leader's writes up to %d, replica %d has them up to %d",
+	case end > r.LogEnd:
+		l.out.Resign = fmt.Errorf("region %s: the data folder is an older copy, or has lost a write in a power failure: "+
+			"it has the region leader's writes up to %d, replica %d has them up to %d",
 			l.region, r.LogEnd, f.ID(), end)
 		return l.out.Resign
 	}
@@ -228,6 +231,7 @@ func (f *Follower) acknowledge(ack *datanodepb.Ack, at time.Time) (news bool) {
 	f.schemaVersion = ack.GetSchemaVersion()
 	f.probesAnswered = f.probesSent
 	f.incarnation = ack.GetIncarnation()
+	f.stageToken = ack.GetStageToken()
 	f.noteContact(at)
 	return news
 }

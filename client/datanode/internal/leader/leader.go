@@ -72,6 +72,8 @@ type Leader struct {
 	followers     []*Follower
 	// last is the end of the local log. All required followers have it up to committed.
 	last, committed uint64
+	// offered is the last entry that followers may have staged.
+	offered uint64
 	// gracePeriod is the extra time that followers get, because a write was slow here too. It lasts
 	// at least until that write, the entry slowWrite, is committed.
 	gracePeriod time.Duration
@@ -126,7 +128,7 @@ func (l *Leader) Configure(c *metasrvpb.RegionConfig, now Now) {
 		if r.GetReplicaId() == l.replica {
 			continue
 		}
-		f := l.follower(r.GetReplicaId())
+		f := l.Follower(r.GetReplicaId())
 		if f == nil {
 			f = &Follower{l: l, backlog: l.last}
 			l.out.Added = append(l.out.Added, f)
@@ -138,8 +140,8 @@ func (l *Leader) Configure(c *metasrvpb.RegionConfig, now Now) {
 	l.notify(now)
 }
 
-// follower returns the follower with the given replica id, or nil.
-func (l *Leader) follower(id uint64) *Follower {
+// Follower returns the follower with the given replica id, or nil.
+func (l *Leader) Follower(id uint64) *Follower {
 	if i := slices.IndexFunc(l.followers, func(f *Follower) bool { return f.ID() == id }); i >= 0 {
 		return l.followers[i]
 	}
@@ -192,6 +194,6 @@ func (l *Leader) LastAcknowledged() Position {
 
 // Requires reports whether writes wait for the given replica.
 func (l *Leader) Requires(replica metasrv.ReplicaID) bool {
-	f := l.follower(uint64(replica))
+	f := l.Follower(uint64(replica))
 	return f != nil && f.required()
 }

@@ -46,6 +46,8 @@ type disk struct {
 	role                   metasrvpb.ReplicaRole
 	config                 *metasrvpb.RegionConfig
 	log                    entries
+	// staged follows log.
+	staged entries
 }
 
 // node models a datanode with at most one replica.
@@ -73,6 +75,7 @@ type node struct {
 type process struct {
 	origin        Origin
 	followed      Followed
+	staging       Staging
 	resignedEpoch uint64
 	leading       *leadership
 }
@@ -131,9 +134,14 @@ func (n *node) follow(route *datanodepb.Route, log entries) Response {
 	if !MayFollow(route, n.epoch, n.role) || Contradicts(route, n.log.end()) {
 		return Response{Err: errors.New("invalid route"), Epoch: n.epoch, Contradicts: Contradicts(route, n.log.end())}
 	}
+	if n.staging.Follow(route, n.epoch, n.log.end()) != 0 {
+		n.reached["a leader lacks a staged write"]++
+		return Response{Err: errors.New("lost write"), Epoch: n.epoch, Contradicts: true}
+	}
 	if epoch > n.epoch {
 		n.stopLeading()
-		n.epoch, n.role = epoch, roleFollower
+		n.storeEpoch(epoch)
+		n.role = roleFollower
 	}
 	if !n.ignoresSchemas {
 		n.schema = max(n.schema, route.GetSchemaVersion())
@@ -146,9 +154,12 @@ func (n *node) follow(route *datanodepb.Route, log entries) Response {
 	end := n.log.end()
 	n.note("node %d follows epoch %d up to %v", n.id, epoch, format(end))
 	n.origin.Verified = VerifiedByFollowing(n.origin.Verified, route, end.Seq)
-	return Response{Ack: &datanodepb.Ack{
-		LogEpoch: end.Epoch, LogSequence: end.Seq, SchemaVersion: n.schema, Incarnation: n.incarnation, AcceptsPipelining: n.acceptsPipelining,
-	}}
+	ack := &datanodepb.Ack{LogEpoch: end.Epoch, LogSequence: end.Seq, SchemaVersion: n.schema, Incarnation: n.incarnation}
+	if n.acceptsPipelining {
+		ack.AcceptsPipelining = true
+		ack.StageToken = n.staging.Token()
+	}
+	return Response{Ack: ack}
 }
 
 // store does what datanode.Node.Follow asks of a Store. A log that ends in the leader's epoch
@@ -167,6 +178,9 @@ func (n *node) store(epoch uint64, log entries) {
 		missing = missing[:n.random.IntN(len(missing)+1)]
 	}
 	n.log = slices.Concat(n.log[:common], missing)
+	if len(missing) > 0 {
+		n.staged = nil
+	}
 }
 
 // save puts the writes that forks have left behind into the rollback folder.
@@ -179,6 +193,9 @@ func (n *node) save(forks []*metasrvpb.Fork) {
 			if lacks || (Position{e.epoch, uint64(i + 1)}).isAfter(after) {
 				n.saved |= e.write
 			}
+		}
+		if lost := n.saved & n.lostOffers; lost != 0 {
+			n.failf("node %d saves the writes %v, which only a leader's power failure has left behind", n.id, lost)
 		}
 	}
 }
@@ -196,7 +213,8 @@ func (n *node) assign(replica uint64, config *metasrvpb.RegionConfig) {
 	if config.GetConfVersion() > n.config.GetConfVersion() {
 		n.note("node %d stores version %d", n.id, config.GetConfVersion())
 	}
-	n.epoch, n.role = epoch, roleFollower
+	n.storeEpoch(epoch)
+	n.role = roleFollower
 	n.config = n.origin.ConfigToStore(config)
 	if leads {
 		n.role = roleLeader
@@ -229,6 +247,7 @@ func (n *node) stopLeading() {
 func (n *node) restart() {
 	n.note("node %d restarts", n.id)
 	n.stopLeading()
+	n.keepStaged()
 	n.incarnation++
 	n.process = process{origin: Origin{StartConfig: n.config}}
 	if n.role == roleLeader {

@@ -25,6 +25,10 @@ type history struct {
 	// them, but no replica may remove them before they are in saved.
 	setBack, saved writes
 	leaders        []leaderStart
+	// lostOffers has the offered writes that their leaders have lost, and that no log has.
+	lostOffers writes
+	// positions has the write that a disk has had in each position.
+	positions map[Position]writes
 	// acknowledgedIn has the epoch in which each write was first acknowledged.
 	acknowledgedIn [64]uint64
 }
@@ -59,13 +63,21 @@ func (s *simulation) clientWrite(n *node, empty bool, succeeded func()) {
 	checkRead := s.beginRead(l)
 	var seen entries
 	schema := n.schema
+	failed := false
 	l.write(func() Write {
 		if s.metasrv.sealed == l && !empty {
 			s.failf("node %d stores a write after it has reported its seal", n.id)
 		}
 		if empty = empty || s.lastWrite == 1<<63; !empty {
 			s.lastWrite = max(1, s.lastWrite<<1)
-			n.log = append(n.log[:len(n.log):len(n.log)], entry{l.epoch, s.lastWrite})
+			next := entry{l.epoch, s.lastWrite}
+			if s.chance(s.offers) && l.offer(next) && s.chance(s.offerLoss) {
+				failed = true
+				l.loseOffer(next.write)
+				return Write{LogEnd: n.log.end().Seq, Empty: true}
+			}
+			s.checkPosition(n.log.end().Seq+1, next)
+			n.log = append(n.log[:len(n.log):len(n.log)], next)
 			s.note("node %d stores write %d at %v", n.id, s.lastWrite.number(), format(n.log.end()))
 		}
 		s.checkSchema(l, schema)
@@ -73,7 +85,7 @@ func (s *simulation) clientWrite(n *node, empty bool, succeeded func()) {
 		return Write{LogEnd: n.log.end().Seq, Empty: empty}
 	}, func(err error) {
 		switch {
-		case err != nil:
+		case err != nil, failed:
 			return
 		case empty:
 			checkRead(seen)

@@ -70,7 +70,7 @@ func TestFollowerLosesAWriteBeforeItIsCommitted(t *testing.T) {
 		s.write(s.a)
 		s.c.noPeers = true
 		s.setBackDisk(s.c)
-		s.c.follow(s.a.leading.follower(s.c.replica).Progress().Route, nil)
+		s.c.follow(s.a.leading.Follower(s.c.replica).Progress().Route, nil)
 		s.b.noPeers = false
 		s.wait(7)
 		s.a.noMetasrv = true

@@ -42,6 +42,7 @@ func TestRandomSchedules(t *testing.T) {
 	t.Logf("%d schedules have reached %v", count, reached)
 	for _, state := range []string{
 		"a fork", "a leader resigns", "a read without a lease", "a write without a lease", "an acknowledged write is saved", "batches overlap",
+		"a leader lacks a staged write", "a restart keeps a lost write",
 	} {
 		if reached[state] == 0 && count >= 1000 {
 			t.Errorf("no schedule has reached: %s", state)
@@ -67,6 +68,9 @@ type simulation struct {
 	calm                bool
 	// distant is true if the followers are far enough for pipelining.
 	distant bool
+	// offers is the percentage of the writes that leaders offer, and offerLoss of the offered writes
+	// that they lose.
+	offers, offerLoss int
 	// anySetBack is true once a disk has gone back to an image.
 	anySetBack bool
 
@@ -84,6 +88,7 @@ type timer struct {
 // newCluster returns a simulation without faults.
 func newCluster(seed, nodes uint64, minInSync uint32, reached map[string]int) *simulation {
 	s := &simulation{random: rand.New(rand.NewPCG(seed, 0)), time: time.Unix(0, 0), reached: reached}
+	s.positions = map[Position]writes{}
 	config := &metasrvpb.RegionConfig{LeaderEpoch: 1, ConfVersion: 1, LeaderReplicaId: 1, MinInSyncReplicas: minInSync}
 	for i := range nodes {
 		n := &node{simulation: s, id: i + 1, incarnation: 1}
@@ -102,6 +107,8 @@ func newSchedule(seed uint64, reached map[string]int) *simulation {
 	s.leaseFree = s.chance(80)
 	s.loss, s.delay, s.repeat = pick(s, []int{0, 2, 10}), pick(s, []int{0, 5, 25}), pick(s, []int{0, 10})
 	s.distant = s.chance(50)
+	s.offers = pick(s, []int{0, 50, 100})
+	s.offerLoss = pick(s, []int{0, 5, 30})
 	for _, n := range s.nodes {
 		n.acceptsPipelining = s.chance(90)
 	}

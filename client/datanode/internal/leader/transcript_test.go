@@ -130,8 +130,7 @@ func (s *transcript) execute(name string, e *event) {
 	case "schema":
 		s.SetSchema(e.number("version", 0))
 	case "write":
-		empty, took := e.has("empty"), e.duration("took")
-		s.write(func() Write { return s.store(empty, took) }, s.report("write"))
+		s.beginWrite(e)
 	case "read":
 		s.read(func() uint64 { return s.log.Seq }, s.report("read"))
 	case "announce":
@@ -142,7 +141,7 @@ func (s *transcript) execute(name string, e *event) {
 		end := e.position("log", s.log)
 		s.respond(e, Response{LogEnd: s.log.Seq, Ack: &datanodepb.Ack{
 			LogEpoch: end.Epoch, LogSequence: end.Seq, Incarnation: e.number("process", 1), SchemaVersion: e.number("schema", s.schemaVersion),
-			AcceptsPipelining: !e.has("old-release"),
+			AcceptsPipelining: !e.has("old-release"), StageToken: e.number("token", 0),
 		}})
 	case "fail":
 		s.respond(e, Response{Err: errors.New("it has failed"), Disconnected: e.has("disconnected"), Epoch: e.number("epoch", 0), Contradicts: e.has("contradicts")})
@@ -172,6 +171,31 @@ func (s *transcript) lead(e *event) {
 	s.roundTrip = e.duration("round-trip")
 	s.driver = newDriver(s, Start{Region: metasrv.NewRegionID(1024, 0), Replica: 1, Epoch: 2, Config: config, LogEnd: s.log, Origin: origin})
 	s.Configure(config, s.clock)
+}
+
+func (s *transcript) beginWrite(e *event) {
+	empty := e.has("empty")
+	offers := e.has("offer")
+	fails := e.has("fails")
+	took := e.duration("took")
+	report := s.report("write")
+	s.write(func() Write {
+		if offers {
+			s.offer()
+		}
+		return s.store(empty || fails, took)
+	}, func(err error) {
+		if err == nil && fails {
+			err = errors.New("the disk has failed")
+		}
+		report(err)
+	})
+}
+
+func (s *transcript) offer() {
+	for _, p := range s.Offer(s.log.Seq + 1) {
+		s.printf("offer to %d: up to %d, with token %d", p.Route.GetReplicaId(), p.Route.GetLogSequence(), p.Route.GetStageToken())
+	}
 }
 
 func (s *transcript) store(empty bool, took time.Duration) Write {
@@ -230,7 +254,7 @@ func (s *transcript) respondToBatch(id, last uint64, r Response) {
 	}
 	b := s.batches[id][i]
 	s.batches[id] = slices.Delete(s.batches[id], i, i+1)
-	s.receiveBatch(s.follower(id), b, r)
+	s.receiveBatch(s.Follower(id), b, r)
 }
 
 func (s *transcript) result(e *event) {
@@ -259,7 +283,7 @@ func (s *transcript) tick(e *event) {
 		s.fireTimers()
 		stalled := s.Tick(tickInterval, advice)
 		for _, id := range transfers {
-			s.follower(id).Transfer(s.clock.Time)
+			s.Follower(id).Transfer(s.clock.Time)
 		}
 		s.Reconcile(s.clock, stalled && !diskFails, &Budget{Joins: 16, Probes: probes})
 		s.settle()

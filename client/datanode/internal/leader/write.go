@@ -63,6 +63,7 @@ type Write struct {
 // the write is acknowledged.
 func (l *Leader) Append(w Write) *Request {
 	r := &Request{steps: afterAppend, index: w.LogEnd, grace: min(slowdownFactor*w.Took, maxGracePeriod)}
+	l.checkOfferWasStored(w.LogEnd)
 	if w.LogEnd > l.last {
 		l.last = w.LogEnd
 		if l.committed >= l.slowWrite || r.grace > l.gracePeriod {

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"sort"
 	"sync/atomic"
-	"time"
 
 	"github.com/metasrv/metasrv/client/datanode"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
@@ -17,8 +16,8 @@ const maxCachedBytes, maxStoreCachedBytes = 4 << 20, 48 << 20
 // ErrNotInLog means that an entry was released, or is beyond the end of the log.
 var ErrNotInLog = errors.New("the entry is not in the log")
 
-// Log is the log of one replica. It is safe for concurrent use, but calls of Append and Reset must
-// not overlap. Entries are shared, and must not be modified.
+// Log is the log of one replica. It is safe for concurrent use, but calls that write must not
+// overlap. Entries are shared, and must not be modified.
 type Log struct {
 	s   *Store
 	id  ID
@@ -33,6 +32,9 @@ type Log struct {
 	// cached has the last entries of the log.
 	cached      []*datanodepb.Entry
 	cachedBytes int
+
+	// staged is the record of Stage, or nil. It is empty unless that write has succeeded.
+	staged *record
 
 	// straySegments have entries before start, while the log is unopened.
 	straySegments []uint32
@@ -156,26 +158,37 @@ func (l *Log) position(seq uint64) (p datanode.Position, ok bool) {
 // Append durably replaces all entries after previous, which the log must have. It adds missing
 // checksums, and returns ErrDamaged for a wrong one. It waits for room, or returns ErrFull.
 func (l *Log) Append(previous datanode.Position, entries []*datanodepb.Entry) error {
-	return l.append(previous, entries, RoomTimeout)
+	return l.append(previous, entries, writeOptions{roomTimeout: RoomTimeout})
+}
+
+// AppendAndNotify is like Append. It calls onWrite once the entries have their checksums and their
+// room, so that only the disk can still fail them.
+func (l *Log) AppendAndNotify(previous datanode.Position, entries []*datanodepb.Entry, onWrite func()) error {
+	return l.append(previous, entries, writeOptions{roomTimeout: RoomTimeout, onWrite: onWrite})
 }
 
 // TryAppend is like Append, but doesn't wait for room.
 func (l *Log) TryAppend(previous datanode.Position, entries []*datanodepb.Entry) error {
-	return l.append(previous, entries, 0)
+	return l.append(previous, entries, writeOptions{})
 }
 
-func (l *Log) append(previous datanode.Position, entries []*datanodepb.Entry, patience time.Duration) error {
+func (l *Log) append(previous datanode.Position, entries []*datanodepb.Entry, options writeOptions) error {
 	if len(entries) == 0 && previous == l.End() {
 		return nil
 	}
 	if err := checkEntries(previous.Seq, entries); err != nil {
 		return err
 	}
-	return l.write(splitIntoRecords(l.id, previous, entries), patience)
+	if l.addStaged(previous, entries) {
+		return nil
+	}
+	return l.write(splitIntoRecords(l.id, previous, entries), options)
 }
 
 // Reset durably makes end the end of the log. If the log lacks it, all entries are removed.
-func (l *Log) Reset(end datanode.Position) error { return l.write(splitIntoRecords(l.id, end, nil), 0) }
+func (l *Log) Reset(end datanode.Position) error {
+	return l.write(splitIntoRecords(l.id, end, nil), writeOptions{})
+}
 
 // add updates the index for a stored record. s.mu is held.
 func (l *Log) add(r *record) {
@@ -187,6 +200,7 @@ func (l *Log) add(r *record) {
 		l.count(r.at, 1)
 	}
 	l.cache(r)
+	l.staged = nil
 	l.serial, l.endLost = r.serial, false
 	l.end.Store(new(r.end()))
 }

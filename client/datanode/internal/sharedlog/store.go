@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -39,6 +40,8 @@ type Store struct {
 	findings int
 	// writer belongs to the goroutine that has set writing.
 	writer segmentWriter
+	// syncTime is in nanoseconds.
+	syncTime atomic.Int64
 	// manifestMu serializes the writes of the manifest, and guards hasManifest.
 	manifestMu  sync.Mutex
 	hasManifest bool

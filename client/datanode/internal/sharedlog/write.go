@@ -25,8 +25,17 @@ type write struct {
 
 var errStoreBatch = errors.New("this write stores the next batch")
 
-// write stores records. If they have entries, it waits for up to patience until these have room.
-func (l *Log) write(records []record, patience time.Duration) error {
+type writeOptions struct {
+	// roomTimeout is how long records with entries wait until they have room.
+	roomTimeout time.Duration
+	// onWrite is called right before the records are queued for the disk. It may be nil.
+	onWrite func()
+	// stage keeps the only record out of the log.
+	stage bool
+}
+
+// write stores records.
+func (l *Log) write(records []record, options writeOptions) error {
 	l.s.mu.Lock()
 	for i := range records {
 		l.s.serial++
@@ -43,15 +52,22 @@ func (l *Log) write(records []record, patience time.Duration) error {
 		}
 	}
 	if records[0].count > 0 {
-		release, err := l.s.reserve(records, patience)
+		release, err := l.s.reserve(records, options.roomTimeout)
 		if err != nil {
 			return err
 		}
 		defer release()
 	}
+	if options.onWrite != nil {
+		options.onWrite()
+	}
 	return l.s.store(records, func(i int) {
 		l.s.appended += int64(records[i].at.size)
-		if !l.removed {
+		switch {
+		case l.removed:
+		case options.stage:
+			l.staged = &records[i]
+		default:
 			l.add(&records[i])
 		}
 	})
@@ -85,6 +101,7 @@ func (s *Store) storeBatch() {
 		err = fmt.Errorf("%w: write the log: %w", datanode.ErrStorageFailed, err)
 	}
 	result := cmp.Or(s.cfg.OnSync(bytes, time.Since(began)), err)
+	s.noteSyncTime(time.Since(began))
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -104,6 +121,14 @@ func (s *Store) storeBatch() {
 	if s.writing = len(s.queue) > 0; s.writing {
 		s.queue[0].done <- errStoreBatch
 	}
+}
+
+// SyncTime returns a moving average of the time that a batch takes.
+func (s *Store) SyncTime() time.Duration { return time.Duration(s.syncTime.Load()) }
+
+// noteSyncTime moves the average by an eighth of the way. Calls don't overlap.
+func (s *Store) noteSyncTime(took time.Duration) {
+	s.syncTime.Add(int64(took-s.SyncTime()) / 8)
 }
 
 func (s *Store) takeBatch() (batch []*write, records []*record, bytes int) {

@@ -54,8 +54,10 @@ type Route struct {
 	// From a region leader, in a pipelined request: only the process with this incarnation may follow.
 	// 0: the leader has no other request to this follower in flight.
 	FollowerIncarnation uint64 `protobuf:"varint,14,opt,name=follower_incarnation,json=followerIncarnation,proto3" json:"follower_incarnation,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// From a region leader, with entries that it is still syncing: Ack.stage_token of that process.
+	StageToken    uint64 `protobuf:"varint,15,opt,name=stage_token,json=stageToken,proto3" json:"stage_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Route) Reset() {
@@ -186,6 +188,13 @@ func (x *Route) GetFollowerIncarnation() uint64 {
 	return 0
 }
 
+func (x *Route) GetStageToken() uint64 {
+	if x != nil {
+		return x.StageToken
+	}
+	return 0
+}
+
 // Ack is a follower's response to its region leader.
 type Ack struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -198,8 +207,11 @@ type Ack struct {
 	SchemaVersion uint64 `protobuf:"varint,4,opt,name=schema_version,json=schemaVersion,proto3" json:"schema_version,omitempty"`
 	// The follower checks Route.follower_incarnation, and puts pipelined requests in order.
 	AcceptsPipelining bool `protobuf:"varint,5,opt,name=accepts_pipelining,json=acceptsPipelining,proto3" json:"accepts_pipelining,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// If not 0, the follower stages entries whose Route has this token. It changes with each request
+	// of an unverified leader.
+	StageToken    uint64 `protobuf:"varint,6,opt,name=stage_token,json=stageToken,proto3" json:"stage_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Ack) Reset() {
@@ -265,6 +277,13 @@ func (x *Ack) GetAcceptsPipelining() bool {
 		return x.AcceptsPipelining
 	}
 	return false
+}
+
+func (x *Ack) GetStageToken() uint64 {
+	if x != nil {
+		return x.StageToken
+	}
+	return 0
 }
 
 type CreateReplicaRequest struct {
@@ -942,7 +961,7 @@ func (x *Calls) GetCalls() []*Call {
 
 type Call struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A response has the id of its request.
+	// A response has the id of its request. A request with the id 0 needs no response.
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The encoded request or response, or a google.rpc.Status if failed is set.
 	Message       []byte `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
@@ -1006,7 +1025,7 @@ var File_metasrv_datanode_v1_datanode_proto protoreflect.FileDescriptor
 
 const file_metasrv_datanode_v1_datanode_proto_rawDesc = "" +
 	"\n" +
-	"\"metasrv/datanode/v1/datanode.proto\x12\x13metasrv.datanode.v1\x1a\x15metasrv/v1/fork.proto\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x16metasrv/v1/table.proto\"\xc7\x04\n" +
+	"\"metasrv/datanode/v1/datanode.proto\x12\x13metasrv.datanode.v1\x1a\x15metasrv/v1/fork.proto\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x16metasrv/v1/table.proto\"\xe8\x04\n" +
 	"\x05Route\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -1024,15 +1043,19 @@ const file_metasrv_datanode_v1_datanode_proto_rawDesc = "" +
 	"\aawaited\x18\v \x01(\bR\aawaited\x12'\n" +
 	"\x0funsent_requests\x18\f \x01(\rR\x0eunsentRequests\x122\n" +
 	"\x05stamp\x18\r \x01(\v2\x1c.metasrv.v1.IncarnationStampR\x05stamp\x121\n" +
-	"\x14follower_incarnation\x18\x0e \x01(\x04R\x13followerIncarnationB\x0f\n" +
+	"\x14follower_incarnation\x18\x0e \x01(\x04R\x13followerIncarnation\x12\x1f\n" +
+	"\vstage_token\x18\x0f \x01(\x04R\n" +
+	"stageTokenB\x0f\n" +
 	"\r_log_sequenceB\x14\n" +
-	"\x12_verified_sequence\"\xbd\x01\n" +
+	"\x12_verified_sequence\"\xde\x01\n" +
 	"\x03Ack\x12\x1b\n" +
 	"\tlog_epoch\x18\x01 \x01(\x04R\blogEpoch\x12!\n" +
 	"\flog_sequence\x18\x02 \x01(\x04R\vlogSequence\x12 \n" +
 	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\x12%\n" +
 	"\x0eschema_version\x18\x04 \x01(\x04R\rschemaVersion\x12-\n" +
-	"\x12accepts_pipelining\x18\x05 \x01(\bR\x11acceptsPipelining\"\xa3\x01\n" +
+	"\x12accepts_pipelining\x18\x05 \x01(\bR\x11acceptsPipelining\x12\x1f\n" +
+	"\vstage_token\x18\x06 \x01(\x04R\n" +
+	"stageToken\"\xa3\x01\n" +
 	"\x14CreateReplicaRequest\x120\n" +
 	"\x05route\x18\x01 \x01(\v2\x1a.metasrv.datanode.v1.RouteR\x05route\x120\n" +
 	"\x06config\x18\x02 \x01(\v2\x18.metasrv.v1.RegionConfigR\x06config\x12'\n" +

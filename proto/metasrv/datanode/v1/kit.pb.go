@@ -191,8 +191,13 @@ type AppendRequest struct {
 	// No replica needs the log up to this entry to catch up. A follower keeps the rest, because it may
 	// become the leader. Absent from releases up to 0.4.0.
 	ReplicatedSequence *uint64 `protobuf:"varint,12,opt,name=replicated_sequence,json=replicatedSequence,proto3,oneof" json:"replicated_sequence,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// With Route.stage_token: entries that the leader is still syncing. The follower writes them to its
+	// disk, but they are no part of its log yet.
+	EntriesToStage []*Entry `protobuf:"bytes,13,rep,name=entries_to_stage,json=entriesToStage,proto3" json:"entries_to_stage,omitempty"`
+	// A random name for entries_to_stage. In a later request, it replaces entries.
+	StageId       uint64 `protobuf:"fixed64,14,opt,name=stage_id,json=stageId,proto3" json:"stage_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AppendRequest) Reset() {
@@ -309,6 +314,20 @@ func (x *AppendRequest) GetReplicatedSequence() uint64 {
 	return 0
 }
 
+func (x *AppendRequest) GetEntriesToStage() []*Entry {
+	if x != nil {
+		return x.EntriesToStage
+	}
+	return nil
+}
+
+func (x *AppendRequest) GetStageId() uint64 {
+	if x != nil {
+		return x.StageId
+	}
+	return 0
+}
+
 type AppendResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Absent if the follower lacks the previous entry.
@@ -324,9 +343,11 @@ type AppendResponse struct {
 	// The name of the follower's build. Empty from releases up to 0.4.0.
 	Build string `protobuf:"bytes,6,opt,name=build,proto3" json:"build,omitempty"`
 	// The data versions that the follower's program declares.
-	DataVersions  *v1.DataVersionRange `protobuf:"bytes,7,opt,name=data_versions,json=dataVersions,proto3" json:"data_versions,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	DataVersions *v1.DataVersionRange `protobuf:"bytes,7,opt,name=data_versions,json=dataVersions,proto3" json:"data_versions,omitempty"`
+	// Without ack: the follower doesn't know the request's stage_id, and needs the entries.
+	LacksStagedEntries bool `protobuf:"varint,8,opt,name=lacks_staged_entries,json=lacksStagedEntries,proto3" json:"lacks_staged_entries,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *AppendResponse) Reset() {
@@ -406,6 +427,13 @@ func (x *AppendResponse) GetDataVersions() *v1.DataVersionRange {
 		return x.DataVersions
 	}
 	return nil
+}
+
+func (x *AppendResponse) GetLacksStagedEntries() bool {
+	if x != nil {
+		return x.LacksStagedEntries
+	}
+	return false
 }
 
 // Outcomes says which writes a replica has refused. It has applied the other entries of the range.
@@ -1611,7 +1639,7 @@ const file_metasrv_datanode_v1_kit_proto_rawDesc = "" +
 	"\x05build\x18\n" +
 	" \x01(\aR\x05build\x12!\n" +
 	"\fdata_version\x18\v \x01(\rR\vdataVersion\x120\n" +
-	"\x14outcome_is_confirmed\x18\f \x01(\bR\x12outcomeIsConfirmed\"\xd6\x04\n" +
+	"\x14outcome_is_confirmed\x18\f \x01(\bR\x12outcomeIsConfirmed\"\xb7\x05\n" +
 	"\rAppendRequest\x120\n" +
 	"\x05route\x18\x01 \x01(\v2\x1a.metasrv.datanode.v1.RouteR\x05route\x12%\n" +
 	"\x0eprevious_epoch\x18\x02 \x01(\x04R\rpreviousEpoch\x12+\n" +
@@ -1625,8 +1653,10 @@ const file_metasrv_datanode_v1_kit_proto_rawDesc = "" +
 	"\x10recheck_outcomes\x18\n" +
 	" \x01(\bR\x0frecheckOutcomes\x12K\n" +
 	"\x12outcomes_with_gaps\x18\v \x01(\v2\x1d.metasrv.datanode.v1.OutcomesR\x10outcomesWithGaps\x124\n" +
-	"\x13replicated_sequence\x18\f \x01(\x04H\x00R\x12replicatedSequence\x88\x01\x01B\x16\n" +
-	"\x14_replicated_sequence\"\xba\x02\n" +
+	"\x13replicated_sequence\x18\f \x01(\x04H\x00R\x12replicatedSequence\x88\x01\x01\x12D\n" +
+	"\x10entries_to_stage\x18\r \x03(\v2\x1a.metasrv.datanode.v1.EntryR\x0eentriesToStage\x12\x19\n" +
+	"\bstage_id\x18\x0e \x01(\x06R\astageIdB\x16\n" +
+	"\x14_replicated_sequence\"\xec\x02\n" +
 	"\x0eAppendResponse\x12*\n" +
 	"\x03ack\x18\x01 \x01(\v2\x18.metasrv.datanode.v1.AckR\x03ack\x12%\n" +
 	"\x0eretry_sequence\x18\x02 \x01(\x04R\rretrySequence\x12%\n" +
@@ -1634,7 +1664,8 @@ const file_metasrv_datanode_v1_kit_proto_rawDesc = "" +
 	"\boutcomes\x18\x04 \x01(\v2\x1d.metasrv.datanode.v1.OutcomesR\boutcomes\x12\x1a\n" +
 	"\bdiverged\x18\x05 \x01(\bR\bdiverged\x12\x14\n" +
 	"\x05build\x18\x06 \x01(\tR\x05build\x12A\n" +
-	"\rdata_versions\x18\a \x01(\v2\x1c.metasrv.v1.DataVersionRangeR\fdataVersions\"\xfa\x01\n" +
+	"\rdata_versions\x18\a \x01(\v2\x1c.metasrv.v1.DataVersionRangeR\fdataVersions\x120\n" +
+	"\x14lacks_staged_entries\x18\b \x01(\bR\x12lacksStagedEntries\"\xfa\x01\n" +
 	"\bOutcomes\x12%\n" +
 	"\x0eafter_sequence\x18\x01 \x01(\x04R\rafterSequence\x12#\n" +
 	"\rlast_sequence\x18\x02 \x01(\x04R\flastSequence\x12+\n" +
@@ -1780,43 +1811,44 @@ var file_metasrv_datanode_v1_kit_proto_depIdxs = []int32{
 	0,  // 2: metasrv.datanode.v1.AppendRequest.entries:type_name -> metasrv.datanode.v1.Entry
 	3,  // 3: metasrv.datanode.v1.AppendRequest.outcomes:type_name -> metasrv.datanode.v1.Outcomes
 	3,  // 4: metasrv.datanode.v1.AppendRequest.outcomes_with_gaps:type_name -> metasrv.datanode.v1.Outcomes
-	23, // 5: metasrv.datanode.v1.AppendResponse.ack:type_name -> metasrv.datanode.v1.Ack
-	3,  // 6: metasrv.datanode.v1.AppendResponse.outcomes:type_name -> metasrv.datanode.v1.Outcomes
-	24, // 7: metasrv.datanode.v1.AppendResponse.data_versions:type_name -> metasrv.v1.DataVersionRange
-	5,  // 8: metasrv.datanode.v1.Outcomes.refusals:type_name -> metasrv.datanode.v1.Refusal
-	4,  // 9: metasrv.datanode.v1.Outcomes.decisions:type_name -> metasrv.datanode.v1.Decision
-	3,  // 10: metasrv.datanode.v1.OutcomeRecord.outcomes:type_name -> metasrv.datanode.v1.Outcomes
-	4,  // 11: metasrv.datanode.v1.OutcomeRecord.intent:type_name -> metasrv.datanode.v1.Decision
-	22, // 12: metasrv.datanode.v1.AdmitRequest.route:type_name -> metasrv.datanode.v1.Route
-	22, // 13: metasrv.datanode.v1.InstallRequest.route:type_name -> metasrv.datanode.v1.Route
-	22, // 14: metasrv.datanode.v1.FetchRequest.route:type_name -> metasrv.datanode.v1.Route
-	24, // 15: metasrv.datanode.v1.FetchRequest.data_versions:type_name -> metasrv.v1.DataVersionRange
-	14, // 16: metasrv.datanode.v1.SnapshotHeader.writes:type_name -> metasrv.datanode.v1.AppliedWrite
-	21, // 17: metasrv.datanode.v1.SnapshotHeader.schema:type_name -> metasrv.v1.TableSchema
-	3,  // 18: metasrv.datanode.v1.SnapshotHeader.outcomes:type_name -> metasrv.datanode.v1.Outcomes
-	16, // 19: metasrv.datanode.v1.SnapshotHeader.sources:type_name -> metasrv.datanode.v1.LogPosition
-	25, // 20: metasrv.datanode.v1.ReplicaRecord.table:type_name -> metasrv.v1.Table
-	26, // 21: metasrv.datanode.v1.ReplicaRecord.config:type_name -> metasrv.v1.RegionConfig
-	27, // 22: metasrv.datanode.v1.ReplicaRecord.role:type_name -> metasrv.v1.ReplicaRole
-	28, // 23: metasrv.datanode.v1.Rows.rows:type_name -> metasrv.datanode.v1.Row
-	0,  // 24: metasrv.datanode.v1.Entries.entries:type_name -> metasrv.datanode.v1.Entry
-	20, // 25: metasrv.datanode.v1.LogManifest.logs:type_name -> metasrv.datanode.v1.LogManifest.Log
-	16, // 26: metasrv.datanode.v1.LogManifest.Log.end:type_name -> metasrv.datanode.v1.LogPosition
-	1,  // 27: metasrv.datanode.v1.Replication.Append:input_type -> metasrv.datanode.v1.AppendRequest
-	9,  // 28: metasrv.datanode.v1.Replication.Install:input_type -> metasrv.datanode.v1.InstallRequest
-	29, // 29: metasrv.datanode.v1.Replication.AppendStream:input_type -> metasrv.datanode.v1.Calls
-	11, // 30: metasrv.datanode.v1.Replication.Fetch:input_type -> metasrv.datanode.v1.FetchRequest
-	7,  // 31: metasrv.datanode.v1.Replication.Admit:input_type -> metasrv.datanode.v1.AdmitRequest
-	2,  // 32: metasrv.datanode.v1.Replication.Append:output_type -> metasrv.datanode.v1.AppendResponse
-	10, // 33: metasrv.datanode.v1.Replication.Install:output_type -> metasrv.datanode.v1.InstallResponse
-	29, // 34: metasrv.datanode.v1.Replication.AppendStream:output_type -> metasrv.datanode.v1.Calls
-	12, // 35: metasrv.datanode.v1.Replication.Fetch:output_type -> metasrv.datanode.v1.FetchResponse
-	8,  // 36: metasrv.datanode.v1.Replication.Admit:output_type -> metasrv.datanode.v1.AdmitResponse
-	32, // [32:37] is the sub-list for method output_type
-	27, // [27:32] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	0,  // 5: metasrv.datanode.v1.AppendRequest.entries_to_stage:type_name -> metasrv.datanode.v1.Entry
+	23, // 6: metasrv.datanode.v1.AppendResponse.ack:type_name -> metasrv.datanode.v1.Ack
+	3,  // 7: metasrv.datanode.v1.AppendResponse.outcomes:type_name -> metasrv.datanode.v1.Outcomes
+	24, // 8: metasrv.datanode.v1.AppendResponse.data_versions:type_name -> metasrv.v1.DataVersionRange
+	5,  // 9: metasrv.datanode.v1.Outcomes.refusals:type_name -> metasrv.datanode.v1.Refusal
+	4,  // 10: metasrv.datanode.v1.Outcomes.decisions:type_name -> metasrv.datanode.v1.Decision
+	3,  // 11: metasrv.datanode.v1.OutcomeRecord.outcomes:type_name -> metasrv.datanode.v1.Outcomes
+	4,  // 12: metasrv.datanode.v1.OutcomeRecord.intent:type_name -> metasrv.datanode.v1.Decision
+	22, // 13: metasrv.datanode.v1.AdmitRequest.route:type_name -> metasrv.datanode.v1.Route
+	22, // 14: metasrv.datanode.v1.InstallRequest.route:type_name -> metasrv.datanode.v1.Route
+	22, // 15: metasrv.datanode.v1.FetchRequest.route:type_name -> metasrv.datanode.v1.Route
+	24, // 16: metasrv.datanode.v1.FetchRequest.data_versions:type_name -> metasrv.v1.DataVersionRange
+	14, // 17: metasrv.datanode.v1.SnapshotHeader.writes:type_name -> metasrv.datanode.v1.AppliedWrite
+	21, // 18: metasrv.datanode.v1.SnapshotHeader.schema:type_name -> metasrv.v1.TableSchema
+	3,  // 19: metasrv.datanode.v1.SnapshotHeader.outcomes:type_name -> metasrv.datanode.v1.Outcomes
+	16, // 20: metasrv.datanode.v1.SnapshotHeader.sources:type_name -> metasrv.datanode.v1.LogPosition
+	25, // 21: metasrv.datanode.v1.ReplicaRecord.table:type_name -> metasrv.v1.Table
+	26, // 22: metasrv.datanode.v1.ReplicaRecord.config:type_name -> metasrv.v1.RegionConfig
+	27, // 23: metasrv.datanode.v1.ReplicaRecord.role:type_name -> metasrv.v1.ReplicaRole
+	28, // 24: metasrv.datanode.v1.Rows.rows:type_name -> metasrv.datanode.v1.Row
+	0,  // 25: metasrv.datanode.v1.Entries.entries:type_name -> metasrv.datanode.v1.Entry
+	20, // 26: metasrv.datanode.v1.LogManifest.logs:type_name -> metasrv.datanode.v1.LogManifest.Log
+	16, // 27: metasrv.datanode.v1.LogManifest.Log.end:type_name -> metasrv.datanode.v1.LogPosition
+	1,  // 28: metasrv.datanode.v1.Replication.Append:input_type -> metasrv.datanode.v1.AppendRequest
+	9,  // 29: metasrv.datanode.v1.Replication.Install:input_type -> metasrv.datanode.v1.InstallRequest
+	29, // 30: metasrv.datanode.v1.Replication.AppendStream:input_type -> metasrv.datanode.v1.Calls
+	11, // 31: metasrv.datanode.v1.Replication.Fetch:input_type -> metasrv.datanode.v1.FetchRequest
+	7,  // 32: metasrv.datanode.v1.Replication.Admit:input_type -> metasrv.datanode.v1.AdmitRequest
+	2,  // 33: metasrv.datanode.v1.Replication.Append:output_type -> metasrv.datanode.v1.AppendResponse
+	10, // 34: metasrv.datanode.v1.Replication.Install:output_type -> metasrv.datanode.v1.InstallResponse
+	29, // 35: metasrv.datanode.v1.Replication.AppendStream:output_type -> metasrv.datanode.v1.Calls
+	12, // 36: metasrv.datanode.v1.Replication.Fetch:output_type -> metasrv.datanode.v1.FetchResponse
+	8,  // 37: metasrv.datanode.v1.Replication.Admit:output_type -> metasrv.datanode.v1.AdmitResponse
+	33, // [33:38] is the sub-list for method output_type
+	28, // [28:33] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_datanode_v1_kit_proto_init() }

@@ -31,6 +31,7 @@ const (
 	election = "REPLICAS=2 WRITES=1 CHANGES=0 READS=1"
 	join     = "REPLICAS=2 WRITES=1 EPOCHS=1 FIRST_IN_SYNC=1 RESTARTS=1"
 	oldDisk  = "REPLICAS=2 CHANGES=0 FORKS=1 SETBACKS=1"
+	staging  = "REPLICAS=2 WRITES=3 ELECTIONS=0 CHANGES=0 RESTARTS=1 FORKS=1 STAGING=1"
 	removal  = "REPLICAS=2 EPOCHS=1 FORKS=1 SETBACKS=1 MOVES=1"
 )
 
@@ -56,9 +57,24 @@ var faults = []fault{
 		bounds: "REPLICAS=2 WRITES=1 EPOCHS=1 MIN_IN_SYNC=2", property: minimum,
 	},
 	{
-		name:     "a leader sends entries before they are durable",
-		original: "restarts++;", mutated: "restarts++; disk[r].log = (LEADS(r) -> UP_TO(disk[r].log, leader[r].committed) : disk[r].log);",
-		bounds: "WRITES=1 ELECTIONS=0 CHANGES=0 RESTARTS=1 FORKS=1", property: noRollback,
+		name:     "a staged write is a part of the log at once",
+		original: "disk[f].staged = process[f].offered;", mutated: "disk[f].log = disk[f].log | process[f].offered;",
+		bounds: staging, property: noRollback,
+	},
+	{
+		name:     "a comparison ignores a staged write",
+		original: " || LACKS_STAGED(r, f)", mutated: "",
+		bounds: staging, property: logsMatch,
+	},
+	{
+		name:     "a comparison leaves the token valid",
+		original: "(process[r].verified -> process[f].offered & ~disk[f].log : 0)", mutated: "process[f].offered",
+		bounds: staging, property: logsMatch,
+	},
+	{
+		name:     "a leader goes on after an offered write has failed",
+		original: "step(FailWrite, r); stopLeading(r)", mutated: "step(FailWrite, r); leader[r].syncing = 0",
+		bounds: staging, property: logsMatch,
 	},
 	{
 		name:     "a restarted follower takes a pipelined request",

@@ -35,6 +35,9 @@
 #ifndef PIPELINE
 #define PIPELINE 0 /* 1: a leader may have several requests to a follower in flight */
 #endif
+#ifndef STAGING
+#define STAGING 0 /* 1: followers may write an entry while their leader syncs it */
+#endif
 #ifndef READS
 #define READS 0 /* 1: clients read, one at a time */
 #endif
@@ -106,6 +109,7 @@ byte forkLog[EPOCHS + 1]; /* the log at whose end each fork lies */
 /* What a replica has stored. Its epoch is 0 if it doesn't exist. */
 typedef Disk {
   byte log;
+  byte staged; /* the write that follows the log. Only a restart adds it to the log */
   byte epoch;
   bool leads;
   Config config;
@@ -124,7 +128,8 @@ typedef Process {
   Config start; /* the configuration that it found on the disk */
   bool startMarker;
   byte followedEpoch;
-  byte requestedFork
+  byte requestedFork;
+  byte offered /* the write in a request to stage it that is in flight, while its token is valid */
 }
 Process process[3];
 
@@ -137,6 +142,7 @@ typedef Leadership {
   byte lease;
   byte inherited;   /* the length of the log when the leadership began */
   byte committed;   /* the last entry that this or an earlier leader may have acknowledged */
+  byte syncing;     /* the write that is not durable yet, or 0 */
   byte match[3];    /* the length of each follower's log in its last Ack */
   byte lateAck[3];  /* the same length in the Ack of a pipelined request that is in flight, or 0 */
   byte compared;    /* the followers that have sent an Ack */
@@ -195,6 +201,7 @@ byte everMembers;   /* a replica id is never used again */
 byte observed;      /* the writes that were acknowledged, or returned by a read */
 byte observedIn[3]; /* for each of them, the epoch of the leader that did so first */
 byte wiped;         /* the writes that a disk lost when it was set back */
+bool keptStaged;    /* a restart has added a staged write to a log */
 bool mayLoseWrites; /* a disk was set back, or an election was unclean */
 
 /* The variable of all loops. It is 0 between steps, so that it adds no states. */
@@ -267,6 +274,7 @@ inline clearConfig(target) {
 
 inline copyDisk(target, source) {
   target.log = source.log;
+  target.staged = source.staged;
   target.epoch = source.epoch;
   target.leads = source.leads;
   copyConfig(target.config, source.config);
@@ -276,6 +284,7 @@ inline copyDisk(target, source) {
 
 inline clearDisk(target) {
   target.log = 0;
+  target.staged = 0;
   target.epoch = 0;
   target.leads = false;
   clearConfig(target.config);
@@ -321,6 +330,7 @@ inline stopLeading(r) {
   leader[r].lease = NO_LEASE;
   leader[r].inherited = 0;
   leader[r].committed = 0;
+  leader[r].syncing = 0;
   leader[r].match[0] = 0;
   leader[r].match[1] = 0;
   leader[r].match[2] = 0;
@@ -376,9 +386,18 @@ inline markFork(r) {
   disk[r].forkMarker = !STARTS_VERIFIED(r, disk[r].config) && MAY_HAVE_MISSED_REMOVAL(r, disk[r].config)
 }
 
+/* storeEpoch first removes the staged write of an earlier epoch. */
+inline storeEpoch(replica, newEpoch) {
+  if
+  :: newEpoch > disk[replica].epoch -> disk[replica].staged = 0; process[replica].offered = 0
+  :: else
+  fi;
+  disk[replica].epoch = newEpoch
+}
+
 /* storeConfig stores a configuration, with the role of a follower. */
 inline storeConfig(r, given) {
-  disk[r].epoch = given.epoch;
+  storeEpoch(r, given.epoch);
   disk[r].leads = false;
   copyConfig(disk[r].config, given);
   markFork(r)
@@ -446,6 +465,16 @@ inline startProcess(r) {
   process[r].verified = !FORKS;
   process[r].followedEpoch = 0;
   process[r].requestedFork = 0;
+  process[r].offered = 0;
+  /* The new process can't know whether the staged write was acknowledged. */
+  if
+  :: disk[r].staged != 0 ->
+    event(KeptStaged, r);
+    keptStaged = true;
+    disk[r].log = disk[r].log | disk[r].staged;
+    disk[r].staged = 0
+  :: else
+  fi;
   if
   :: FORKS ->
     copyConfig(process[r].start, disk[r].config);
@@ -469,14 +498,62 @@ inline startProcess(r) {
 /* ---- Writes ---- */
 
 /* The leader stores a write. It may pause after its checks of the lease and the minimum, so only the lasting conditions count here. */
+#define MAY_STORE(r) (GRANTED(r) && process[r].verified && SUBSET(REQUIRED(r), leader[r].compared) && leader[r].syncing == 0 && writes < WRITES)
 inline StoreWrite(r) {
   d_step {
-    GRANTED(r) && process[r].verified && SUBSET(REQUIRED(r), leader[r].compared) && writes < WRITES ->
+    MAY_STORE(r) ->
     step(StoreWrite, r);
     disk[r].log = disk[r].log | ONLY(writes);
     position[writes] = POSITION(leader[r].config.epoch, COUNT(disk[r].log));
     writes++;
     refresh(r)
+  }
+}
+
+/* The leader begins to store a write, and offers it to the in-sync followers that have its log. Only the process of the last Ack has the token. */
+inline OfferWrite(r) {
+  d_step {
+    STAGING && MAY_STORE(r) && EPOCH_OF(END(disk[r].log)) == leader[r].config.epoch ->
+    step(OfferWrite, r);
+    leader[r].syncing = ONLY(writes);
+    position[writes] = POSITION(leader[r].config.epoch, COUNT(disk[r].log) + 1);
+    writes++;
+    for (i : 0 .. 2) {
+      if
+      :: HAS(leader[r].config.inSync & leader[r].sameProcess & REACHED(r, COUNT(disk[r].log)), i) -> process[i].offered = leader[r].syncing
+      :: else
+      fi
+    }
+    i = 0
+  }
+}
+
+/* A follower stages the write if it follows its log. The request may arrive after a restart of the leader. */
+inline StageWrite(f) {
+  d_step {
+    process[f].offered != 0 && END(process[f].offered) == END(disk[f].log) + 1 && EPOCH_OF(END(disk[f].log)) == disk[f].epoch ->
+    step(StageWrite, f);
+    disk[f].staged = process[f].offered;
+    process[f].offered = 0
+  }
+}
+
+/* The offered write becomes durable on the leader. A restart before this step is a power cut. */
+inline SyncWrite(r) {
+  d_step {
+    leader[r].syncing != 0 ->
+    step(SyncWrite, r);
+    disk[r].log = disk[r].log | leader[r].syncing;
+    leader[r].syncing = 0;
+    refresh(r)
+  }
+}
+
+/* The sync of the offered write fails. The leader resigns, because its next write would have the same position. */
+inline FailWrite(r) {
+  d_step {
+    leader[r].syncing != 0 ->
+    step(FailWrite, r); stopLeading(r)
   }
 }
 
@@ -509,7 +586,7 @@ inline follow(r, f) {
   if
   :: leader[r].config.epoch > disk[f].epoch ->
     stopLeading(f);
-    disk[f].epoch = leader[r].config.epoch;
+    storeEpoch(f, leader[r].config.epoch);
     disk[f].leads = false;
     markFork(f);
     forgetUnusedConfig(f)
@@ -533,6 +610,9 @@ inline follow(r, f) {
   :: else
   fi;
   disk[f].log = disk[f].log | ENTRY(disk[r].log, COUNT(disk[f].log) + 1);
+  disk[f].staged = disk[f].staged & ~disk[f].log;
+  /* A comparison changes the token. A request that can't be accepted any more only adds states. */
+  process[f].offered = (process[r].verified -> process[f].offered & ~disk[f].log : 0);
   if
   :: !process[r].verified -> process[f].verified = false
   :: process[r].verified && !process[f].verified && VERIFIES(r, f) ->
@@ -563,9 +643,13 @@ inline recordAck(r, f) {
 #define ACCEPTS(f, e) (disk[f].epoch != 0 && (e > disk[f].epoch || (e == disk[f].epoch && !disk[f].leads)))
 
 /* It refuses an unverified leader that has an older entry where the replica has one of the leader's epoch. */
-#define CONTRADICTS(r, f) (!process[r].verified && EPOCH_OF(END(disk[f].log)) == leader[r].config.epoch && \
-  EPOCH_OF(END(disk[r].log)) < leader[r].config.epoch && COUNT(disk[r].log) >= COUNT(disk[f].log))
-#define FOLLOWS(r, f) (HAS(FOLLOWERS(r), f) && ACCEPTS(f, leader[r].config.epoch) && !CONTRADICTS(r, f))
+#define HAS_OLDER_ENTRY(r, f) (EPOCH_OF(END(disk[r].log)) < leader[r].config.epoch && COUNT(disk[r].log) >= COUNT(disk[f].log))
+/* It also refuses one that lacks its staged write. */
+#define LACKS_STAGED(r, f) (disk[f].staged != 0 && COUNT(disk[r].log) <= COUNT(disk[f].log))
+#define CONTRADICTS(r, f) (!process[r].verified && EPOCH_OF(END(disk[f].log)) == leader[r].config.epoch && (HAS_OLDER_ENTRY(r, f) || LACKS_STAGED(r, f)))
+
+/* An Ack beyond the leader's log waits for the running sync. */
+#define FOLLOWS(r, f) (HAS(FOLLOWERS(r), f) && ACCEPTS(f, leader[r].config.epoch) && !CONTRADICTS(r, f) && (disk[f].log & leader[r].syncing) == 0)
 
 /* A request that any process of the follower may take must wait until no pipelined request is in flight. */
 #define DRAINED(r, f) (leader[r].lateAck[f] == 0)
@@ -1012,6 +1096,10 @@ proctype datanode(byte r) {
 end:
   do
   :: StoreWrite(r)
+  :: OfferWrite(r)
+  :: StageWrite(r)
+  :: SyncWrite(r)
+  :: FailWrite(r)
   :: Acknowledge(r, 1)
   :: Acknowledge(r, 2)
   :: Acknowledge(r, 3)
@@ -1068,14 +1156,14 @@ end:
 /* ---- Invariants and the initial state ---- */
 
 #define IS_COMPLETE(r) (!HAS(region.inSync, r) || SUBSET(observed, disk[r].log))
-#define ON_A_DISK(w)   HAS(disk[0].log | disk[1].log | disk[2].log, w)
+#define ON_A_DISK(w)   HAS(disk[0].log | disk[1].log | disk[2].log | disk[0].staged | disk[1].staged | disk[2].staged, w)
 #define COLLIDE(v, w)  (ON_A_DISK(v) && ON_A_DISK(w) && position[v] == position[w])
 
 #define ELECTABLE_ARE_COMPLETE (mayLoseWrites || (IS_COMPLETE(0) && IS_COMPLETE(1) && IS_COMPLETE(2)))
 #define POSITIONS_ARE_UNIQUE   (!(COLLIDE(0, 1) || COLLIDE(0, 2) || COLLIDE(1, 2)))
 
-/* A rollback folder needs an operator. Restarts alone must cause none. */
-#define RESTARTS_SAVE_NOTHING (setbacks > 0 || elections > 0 || (disk[0].saved | disk[1].saved | disk[2].saved) == 0)
+/* A rollback folder needs an operator. Restarts alone must cause none, unless a follower restarts during a write that its leader loses. */
+#define RESTARTS_SAVE_NOTHING (setbacks > 0 || elections > 0 || (keptStaged && restarts > 1) || (disk[0].saved | disk[1].saved | disk[2].saved) == 0)
 
 /* These properties hold in each state. The steps check the others. */
 proctype invariants() {

@@ -1,0 +1,200 @@
+package replicated
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client/datanode"
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
+)
+
+// slowSync is the time of a sync in these tests.
+const slowSync = 10 * time.Millisecond
+
+// slowDisks makes each sync of a log take slowSync.
+type slowDisks struct {
+	// A sync of the node hanging lasts until resume is closed.
+	hanging atomic.Uint64
+	resume  chan struct{}
+}
+
+func (d *slowDisks) kind(*cluster) func(context.Context, Config) error {
+	d.resume = make(chan struct{})
+	return func(ctx context.Context, cfg Config) error {
+		cfg.SnapshotBytes = 0
+		cfg.LogBytes = 0
+		cfg.MaxLogBytes = 1 << 30
+		p := memoryProgram(1<<20, func(datanode.ReplicaInfo) counters { return counters{} })
+		p.afterSync = func() {
+			time.Sleep(slowSync)
+			if metasrv.NodeID(d.hanging.Load()) == cfg.ID {
+				<-d.resume
+			}
+		}
+		return runDatanode(ctx, cfg, p)
+	}
+}
+
+// simulateSlowDisks runs a test once the key "k" has the count 3, and the followers stage writes.
+func simulateSlowDisks(t *testing.T, test func(t *testing.T, c *cluster, disks *slowDisks)) {
+	t.Helper()
+	disks := &slowDisks{}
+	simulateWith(t, disks.kind, 1, func(t *testing.T, c *cluster) {
+		c.awaitInSync()
+		c.count(3, nil)
+		test(t, c, disks)
+	})
+}
+
+// cutPowerDuringAWrite lets the followers stage a write, which the leader's disk then loses.
+func (c *cluster) cutPowerDuringAWrite(disks *slowDisks, leader *node) {
+	c.t.Helper()
+	image := filepath.Join(c.t.TempDir(), "image")
+	c.must(os.CopyFS(image, os.DirFS(leader.dir)))
+	staged := c.sum("staged_groups_total")
+	disks.hanging.Store(uint64(leader.id))
+	ctx, cancel := context.WithTimeout(c.t.Context(), 5*slowSync)
+	defer cancel()
+	if _, err := c.Write(ctx, "t", "k", nil); err == nil {
+		c.t.Fatal("a write was acknowledged before the leader's sync had ended")
+	}
+	if got := c.sum("staged_groups_total") - staged; got != 2 {
+		c.t.Fatalf("%d followers have staged the write, want 2", got)
+	}
+	time.AfterFunc(time.Millisecond, func() { close(disks.resume) })
+	c.kill(leader)
+	c.must(os.RemoveAll(leader.dir))
+	c.must(os.Rename(image, leader.dir))
+}
+
+func TestWriteWaitsForOneSync(t *testing.T) {
+	simulateSlowDisks(t, func(t *testing.T, c *cluster, _ *slowDisks) {
+		_, followers := c.rolesOfFirstRegion()
+		syncs := c.metric(followers[0], "log_sync_duration_seconds")
+		began := time.Now()
+		c.must(c.writeKey("k"))
+		if took := time.Since(began); took != slowSync {
+			t.Errorf("a write takes %s, want one sync of %s", took, slowSync)
+		}
+		if got := c.metric(followers[0], "log_sync_duration_seconds") - syncs; got != 1 {
+			t.Errorf("a follower has synced %d times, want once", got)
+		}
+		c.wantOnEachNode("4")
+	})
+}
+
+func TestDistantWriteWaitsForOneSync(t *testing.T) {
+	simulateSlowDisks(t, func(t *testing.T, c *cluster, _ *slowDisks) {
+		c.separateNodes()
+		c.count(2, nil)
+		began := time.Now()
+		c.must(c.writeKey("k"))
+		if took := time.Since(began); took != zoneRoundTrip+slowSync {
+			t.Errorf("a write takes %s, want a round trip and one sync", took)
+		}
+	})
+}
+
+func TestStagedWriteSurvivesACrashOfAllNodes(t *testing.T) {
+	simulateSlowDisks(t, func(_ *testing.T, c *cluster, _ *slowDisks) {
+		c.must(c.writeKey("k"))
+		for _, n := range c.nodes {
+			c.kill(n)
+		}
+		for _, n := range c.nodes {
+			c.start(n)
+		}
+		c.wantOnEachNode("4")
+	})
+}
+
+func TestPowerCutOfALeaderNeedsNoOperator(t *testing.T) {
+	for name, recovery := range map[string]func(c *cluster, leader *node, followers []*node){
+		"the leader returns at once": func(c *cluster, leader *node, _ []*node) { c.start(leader) },
+		"the leader returns after a failover": func(c *cluster, leader *node, _ []*node) {
+			time.Sleep(10 * time.Second)
+			c.start(leader)
+		},
+		"the leader forks without its followers": func(c *cluster, leader *node, followers []*node) {
+			c.withoutNetwork(followers, func() { c.start(leader) })
+		},
+		"the followers restart after the fork": func(c *cluster, leader *node, followers []*node) {
+			c.withoutNetwork(followers, func() { c.start(leader) })
+			c.awaitInSync()
+			for _, f := range followers {
+				c.kill(f)
+				c.start(f)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulateSlowDisks(t, func(_ *testing.T, c *cluster, disks *slowDisks) {
+				leader, followers := c.rolesOfFirstRegion()
+				c.cutPowerDuringAWrite(disks, leader)
+				recovery(c, leader, followers)
+				time.Sleep(10 * time.Second)
+				c.awaitRepaired()
+				c.wantRollbackNotice(false)
+				c.wantOnEachNode("3")
+			})
+		})
+	}
+}
+
+// withoutNetwork cuts nodes off from all other hosts, from the call of do until 20 s later.
+func (c *cluster) withoutNetwork(nodes []*node, do func()) {
+	each := func(change func(from, to string)) {
+		others := []string{memberHost, frontendHost}
+		for _, n := range c.nodes {
+			others = append(others, n.ip)
+		}
+		for _, n := range nodes {
+			for _, other := range others {
+				change(n.ip, other)
+				change(other, n.ip)
+			}
+		}
+	}
+	each(c.net.Hold)
+	do()
+	time.Sleep(20 * time.Second)
+	each(c.net.Release)
+}
+
+// The restarted follower has a write that the leader and the other follower lack.
+func TestFollowerRestartsWithAWriteThatItsLeaderHasLost(t *testing.T) {
+	simulateSlowDisks(t, func(t *testing.T, c *cluster, disks *slowDisks) {
+		leader, followers := c.rolesOfFirstRegion()
+		c.cutPowerDuringAWrite(disks, leader)
+		c.kill(followers[0])
+		c.start(followers[0])
+		c.start(leader)
+		time.Sleep(10 * time.Second)
+		count := c.count(1, nil)
+		if count != "4" && count != "5" {
+			t.Fatalf("the count is %s, want 4 without the lost write or 5 with it", count)
+		}
+		c.wantOnEachNode(count)
+	})
+}
+
+func TestRequestWaitsForTheOfferThatItNames(t *testing.T) {
+	n := newLocalNode(t, countersProgram(1<<20))
+	r := n.replica(1)
+	offer := &datanodepb.AppendRequest{StageId: 7, EntriesToStage: []*datanodepb.Entry{{Epoch: 1}}}
+	var arrival sync.WaitGroup
+	arrival.Go(func() { r.keepOffer(offer) })
+	defer arrival.Wait()
+	if got := r.takeOffer(t.Context(), 7, time.Hour); got != offer {
+		t.Errorf("got the offer %v", got)
+	}
+	if got := r.takeOffer(t.Context(), 7, 0); got != nil {
+		t.Errorf("a used offer is still in memory: %v", got)
+	}
+}
