@@ -122,7 +122,12 @@ var sentinelStatuses = []struct {
 }
 
 // ToGRPC converts an error for a gRPC handler, with the domain "metasrv". It returns nil for nil.
-func ToGRPC(err error) error { return Status(err, errorDomain).Err() }
+func ToGRPC(err error) error {
+	if err == nil {
+		return nil
+	}
+	return Status(err, errorDomain).Err()
+}
 
 // Status converts err to a gRPC status with an ErrorInfo of the given domain. An unknown error,
 // such as a full disk, becomes UNAVAILABLE, because the request may succeed later or on another

@@ -197,7 +197,7 @@ func createReplica(ctx context.Context, on client.Endpoint, request *datanodepb.
 	limited, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
 	var storageErr error
-	err = retry(limited, func(ctx context.Context) (<-chan struct{}, error) {
+	err = retry(limited, func(ctx context.Context, _ context.CancelFunc) (<-chan struct{}, error) {
 		resp, err := create(ctx, peerOf(on), request)
 		if isStorageError(err) {
 			storageErr = err

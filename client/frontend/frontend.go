@@ -159,7 +159,7 @@ func (f *Frontend) DoInRegion(ctx context.Context, table metasrv.TableName, regi
 
 // Route returns the route of a table. It retries like Do.
 func (f *Frontend) Route(ctx context.Context, table metasrv.TableName) (route *client.TableRoute, err error) {
-	err = retry(ctx, func(ctx context.Context) (_ <-chan struct{}, err error) {
+	err = retry(ctx, func(ctx context.Context, _ context.CancelFunc) (_ <-chan struct{}, err error) {
 		route, err = f.routes.Get(ctx, table)
 		return nil, err
 	})
@@ -172,7 +172,7 @@ func (f *Frontend) do(ctx context.Context, table metasrv.TableName, find func(*c
 	request.timesOut = true
 	defer request.End()
 	mayBeStored := false
-	return retry(ctx, func(ctx context.Context) (<-chan struct{}, error) {
+	return retry(ctx, func(ctx context.Context, cancel context.CancelFunc) (<-chan struct{}, error) {
 		route, err := f.routes.Get(ctx, table)
 		if err != nil {
 			return nil, err
@@ -181,21 +181,18 @@ func (f *Frontend) do(ctx context.Context, table metasrv.TableName, find func(*c
 		if err != nil {
 			return nil, err
 		}
-		err = client.ErrRegionUnavailable.With("region %s has no leader: see metactl region get %s", region.ID, region.ID)
 		sent := false
-		if region.HasLeader() {
-			err = f.sendToLeader(ctx, route, region, func(ctx context.Context, to *metasrvpb.Peer, r *datanode.Route) error {
-				r.SchemaVersion = schema.Version(route.Schema)
-				return request.Attempt(region.ID, region.Leader, func() error {
-					err := send(ctx, to, r, route.Schema)
-					if notSent, ok := errors.AsType[notSentError](err); ok {
-						return notSent.Unwrap()
-					}
-					sent = true
-					return err
-				})
+		err = f.sendToLeader(ctx, cancel, route, region, func(ctx context.Context, to *metasrvpb.Peer, r *datanode.Route) error {
+			r.SchemaVersion = schema.Version(route.Schema)
+			return request.Attempt(region.ID, region.Leader, func() error {
+				err := send(ctx, to, r, route.Schema)
+				if notSent, ok := errors.AsType[notSentError](err); ok {
+					return notSent.Unwrap()
+				}
+				sent = true
+				return err
 			})
-		}
+		})
 		if throttled, ok := client.AsThrottled(err); ok {
 			if !mayBeStored {
 				return nil, throttled
@@ -239,37 +236,40 @@ func regionOf(route *client.TableRoute, key []partition.Value) (*client.Region, 
 	return &route.Regions[i], nil
 }
 
-// sendToLeader calls send, and cancels it if the region gets another leader.
-func (f *Frontend) sendToLeader(ctx context.Context, route *client.TableRoute, region *client.Region, send Sender) error {
-	var watching sync.WaitGroup
-	defer watching.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	same := func(r client.Region) bool { return r.ID == region.ID && r.LeaderEpoch == region.LeaderEpoch }
-	watching.Add(1)
-	watch := time.AfterFunc(watchDelay, func() {
-		defer watching.Done()
-		for err := error(nil); err == nil && ctx.Err() == nil; {
-			select {
-			case <-ctx.Done():
-			case <-f.routes.Changed(route):
-				if route, err = f.routes.Get(ctx, route.Name); err == nil && !slices.ContainsFunc(route.Regions, same) {
-					cancel()
-				}
-			}
+// sendToLeader calls send. It calls cancel if the region gets another leader meanwhile.
+func (f *Frontend) sendToLeader(ctx context.Context, cancel context.CancelFunc, route *client.TableRoute, region *client.Region, send Sender) error {
+	if !region.HasLeader() {
+		return client.ErrRegionUnavailable.With("region %s has no leader: see metactl region get %s", region.ID, region.ID)
+	}
+	watch := time.AfterFunc(watchDelay, func() { // it ends with the attempt
+		if f.awaitNewLeader(ctx, route, region) {
+			cancel()
 		}
 	})
-	defer func() {
-		if watch.Stop() {
-			watching.Done()
-		}
-	}()
-	if err := send(ctx, peerOf(region.Leader), f.RouteTo(region, region.Leader)); isTransient(err) {
+	defer watch.Stop()
+	err := send(ctx, peerOf(region.Leader), f.RouteTo(region, region.Leader))
+	if isTransient(err) {
 		return fmt.Errorf("node %s at %s: %w", region.Leader.NodeID, region.Leader.Addr, err)
-	} else if err != nil {
-		return err
 	}
-	return nil
+	return err
+}
+
+// awaitNewLeader returns true once region has another leader than in route. It returns false when
+// ctx is done, or if the route can't be fetched.
+func (f *Frontend) awaitNewLeader(ctx context.Context, route *client.TableRoute, region *client.Region) bool {
+	same := func(r client.Region) bool { return r.ID == region.ID && r.LeaderEpoch == region.LeaderEpoch }
+	for slices.ContainsFunc(route.Regions, same) {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-f.routes.Changed(route):
+		}
+		var err error
+		if route, err = f.routes.Get(ctx, route.Name); err != nil || ctx.Err() != nil {
+			return false
+		}
+	}
+	return true
 }
 
 // RouteTo returns the route for a request to one replica of region.
@@ -292,6 +292,9 @@ func peerOf(e client.Endpoint) *metasrvpb.Peer {
 
 // isTransient reports whether another attempt may succeed after err.
 func isTransient(err error) bool {
+	if err == nil {
+		return false
+	}
 	switch status.Code(datanode.ToGRPC(err)) {
 	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled, codes.Unknown:
 		return true
@@ -300,8 +303,9 @@ func isTransient(err error) bool {
 	return outdated
 }
 
-// retry repeats attempt while its error is transient. The returned channel shortens the pause.
-func retry(ctx context.Context, attempt func(context.Context) (<-chan struct{}, error)) error {
+// retry repeats attempt while its error is transient. The returned channel shortens the pause. An
+// attempt may cancel its own context.
+func retry(ctx context.Context, attempt func(context.Context, context.CancelFunc) (<-chan struct{}, error)) error {
 	if _, limited := ctx.Deadline(); !limited {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, defaultTimeout)
@@ -310,15 +314,17 @@ func retry(ctx context.Context, attempt func(context.Context) (<-chan struct{}, 
 	var last error
 	for pause, timeout := minBackoff, attemptTimeout; ctx.Err() == nil || last == nil; pause = min(2*pause, maxBackoff) {
 		limited, cancel := transfer.Attempt(ctx, timeout)
-		wake, err := attempt(limited)
-		timedOut := deadline.Reached(limited)
-		if timedOut {
-			timeout *= 2
-		}
-		if cancel(); !isTransient(err) {
+		wake, err := attempt(limited, cancel)
+		if !isTransient(err) {
+			cancel()
 			return err
 		}
-		if last == nil || !timedOut || !deadline.Reached(ctx) { // an interrupted attempt says less
+		interrupted := deadline.Reached(limited)
+		if interrupted && !errors.Is(limited.Err(), context.Canceled) {
+			timeout *= 2
+		}
+		cancel()
+		if last == nil || !interrupted || !deadline.Reached(ctx) { // an interrupted attempt says less
 			last = err
 		}
 		select {

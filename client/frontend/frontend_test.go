@@ -16,7 +16,7 @@ func TestAttemptThatTheDatanodeEndsAtItsDeadlineDoublesTheTimeout(t *testing.T) 
 		// Two timers of the same instant fire in a random order.
 		for range 50 {
 			var timeouts []time.Duration
-			err := retry(t.Context(), func(ctx context.Context) (<-chan struct{}, error) {
+			err := retry(t.Context(), func(ctx context.Context, _ context.CancelFunc) (<-chan struct{}, error) {
 				deadline, _ := ctx.Deadline()
 				timeouts = append(timeouts, time.Until(deadline))
 				if len(timeouts) == 2 {

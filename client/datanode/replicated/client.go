@@ -28,6 +28,9 @@ import (
 // retryTime is how long a call begins new attempts. All attempts of a write must find its id.
 const retryTime = writeids.Lifetime / 2
 
+// writeIDBytes is the length of the random id of a write.
+const writeIDBytes = 16
+
 // Client is the frontend for the datanodes of this package. Its tables are in the default schema.
 // Its calls retry until their context is done, or for 30 s. An attempt whose bytes flow may take
 // longer than that. It is safe for concurrent use.
@@ -142,7 +145,9 @@ func (c *Client) WriteWithVersion(ctx context.Context, table, key string, value 
 func (c *Client) WriteWithSchemaAndVersion(ctx context.Context, table, key string, encode Encoder, dataVersion uint32) (result []byte, err error) {
 	ctx, cancel := transfer.WithSoftTimeout(ctx, retryTime)
 	defer cancel()
-	id, stamps := []byte(rand.Text()), writeStamps{clocks: c.clocks, began: time.Now()}
+	id := make([]byte, writeIDBytes)
+	rand.Read(id)
+	stamps := writeStamps{clocks: c.clocks, began: time.Now()}
 	err = c.do(ctx, c.writeThrottle, table, key, encode, func(ctx context.Context, conn *grpc.ClientConn, route *datanode.Route, value []byte) error {
 		if err := checkSize(len(key) + len(value)); err != nil {
 			return err

@@ -147,37 +147,3 @@ func (c *idleContext) Value(key any) any {
 func (c *idleContext) AfterFunc(f func()) (stop func() bool) {
 	return context.AfterFunc(c.cancelable, f)
 }
-
-// softContext has a deadline that an Attempt may outlast.
-type softContext struct {
-	context.Context
-	caller context.Context
-}
-
-// WithSoftTimeout is like context.WithTimeout, but an Attempt that advances may outlast it.
-func WithSoftTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
-	limited, cancel := context.WithTimeout(ctx, timeout)
-	return &softContext{Context: limited, caller: ctx}, cancel
-}
-
-// WithDefaultTimeout is WithSoftTimeout, but ignores timeout if ctx has a deadline.
-func WithDefaultTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
-	if _, limited := ctx.Deadline(); limited {
-		return &softContext{Context: ctx, caller: ctx}, func() {}
-	}
-	return WithSoftTimeout(ctx, timeout)
-}
-
-// Attempt returns the context for one attempt of a call. If ctx itself has a soft timeout, it is
-// like WithIdleTimeout, with extra time for the replication of a large request. It then adds no
-// deadline, which gRPC would have the server enforce. Otherwise it is context.WithTimeout.
-func Attempt(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
-	soft, ok := ctx.(*softContext)
-	if !ok || ctx.Err() != nil {
-		return context.WithTimeout(ctx, timeout)
-	}
-	end, _ := ctx.Deadline()
-	c := &idleContext{Context: soft.caller}
-	c.watchdog.replicates = true
-	return c.start(min(timeout, time.Until(end)))
-}
