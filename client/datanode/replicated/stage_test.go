@@ -11,6 +11,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/frontend"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
@@ -30,6 +31,7 @@ func (d *slowDisks) kind(*cluster) func(context.Context, Config) error {
 		cfg.SnapshotBytes = 0
 		cfg.LogBytes = 0
 		cfg.MaxLogBytes = 1 << 30
+		cfg.StopTimeout = time.Millisecond // so that kill takes less time than a failover
 		p := memoryProgram(1<<20, func(datanode.ReplicaInfo) counters { return counters{} })
 		p.afterSync = func() {
 			time.Sleep(slowSync)
@@ -122,10 +124,10 @@ func TestPowerCutOfALeaderNeedsNoOperator(t *testing.T) {
 			c.start(leader)
 		},
 		"the leader forks without its followers": func(c *cluster, leader *node, followers []*node) {
-			c.withoutNetwork(followers, func() { c.start(leader) })
+			c.startAlone(leader, followers)
 		},
 		"the followers restart after the fork": func(c *cluster, leader *node, followers []*node) {
-			c.withoutNetwork(followers, func() { c.start(leader) })
+			c.startAlone(leader, followers)
 			c.awaitInSync()
 			for _, f := range followers {
 				c.kill(f)
@@ -134,12 +136,16 @@ func TestPowerCutOfALeaderNeedsNoOperator(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simulateSlowDisks(t, func(_ *testing.T, c *cluster, disks *slowDisks) {
+			simulateSlowDisks(t, func(t *testing.T, c *cluster, disks *slowDisks) {
 				leader, followers := c.rolesOfFirstRegion()
+				epoch := c.leaderEpoch()
 				c.cutPowerDuringAWrite(disks, leader)
 				recovery(c, leader, followers)
-				time.Sleep(10 * time.Second)
+				time.Sleep(70 * time.Second) // a leader that has resigned is not elected for a minute
 				c.awaitRepaired()
+				if c.leaderEpoch() == epoch {
+					t.Error("the next write gets the position of the lost one")
+				}
 				c.wantRollbackNotice(false)
 				c.wantOnEachNode("3")
 			})
@@ -147,24 +153,32 @@ func TestPowerCutOfALeaderNeedsNoOperator(t *testing.T) {
 	}
 }
 
-// withoutNetwork cuts nodes off from all other hosts, from the call of do until 20 s later.
-func (c *cluster) withoutNetwork(nodes []*node, do func()) {
+// leaderEpoch returns the epoch of the only region.
+func (c *cluster) leaderEpoch() uint64 {
+	route, err := c.frontend.Routes().Fresh(c.t.Context(), frontend.TableName("t"))
+	c.must(err)
+	return route.Regions[0].LeaderEpoch
+}
+
+// startAlone starts a region leader while its followers are cut off, until it has forked.
+func (c *cluster) startAlone(leader *node, followers []*node) {
+	c.t.Helper()
 	each := func(change func(from, to string)) {
-		others := []string{memberHost, frontendHost}
-		for _, n := range c.nodes {
-			others = append(others, n.ip)
-		}
-		for _, n := range nodes {
-			for _, other := range others {
-				change(n.ip, other)
-				change(other, n.ip)
+		for _, f := range followers {
+			for _, other := range []string{memberHost, leader.ip} {
+				change(f.ip, other)
+				change(other, f.ip)
 			}
 		}
 	}
 	each(c.net.Hold)
-	do()
-	time.Sleep(20 * time.Second)
-	each(c.net.Release)
+	defer each(c.net.Release)
+	epoch := c.leaderEpoch()
+	c.start(leader)
+	time.Sleep(10 * time.Second)
+	if now, _ := c.rolesOfFirstRegion(); now != leader || c.leaderEpoch() == epoch {
+		c.t.Fatal("the leader has not forked")
+	}
 }
 
 // The restarted follower has a write that the leader and the other follower lack.
@@ -175,7 +189,7 @@ func TestFollowerRestartsWithAWriteThatItsLeaderHasLost(t *testing.T) {
 		c.kill(followers[0])
 		c.start(followers[0])
 		c.start(leader)
-		time.Sleep(10 * time.Second)
+		time.Sleep(70 * time.Second)
 		count := c.count(1, nil)
 		if count != "4" && count != "5" {
 			t.Fatalf("the count is %s, want 4 without the lost write or 5 with it", count)

@@ -1,6 +1,6 @@
 package main
 
-// pipelineChecks guard several requests in flight to one follower.
+// pipelineChecks guard several requests in flight to one follower, and staged writes.
 var pipelineChecks = []safetyCheck{
 	{
 		name:   "an exclusive request ends the waiting batches of a pipeline",
@@ -16,5 +16,25 @@ var pipelineChecks = []safetyCheck{
 		name:   "the pipelines of a node share a memory budget",
 		module: ".", file: "client/datanode/replicated/run.go", pkg: "./client/datanode/replicated", test: "TestMemoryOfPipelinedWritesIsLimited",
 		original: "NewWeighted(cfg.nodePipelineBytes())", mutated: "NewWeighted(1 << 40)",
+	},
+	{
+		name:   "a follower refuses a leader that has lost a staged write",
+		module: ".", file: leaderRules + "stage.go", pkg: "./client/datanode/replicated", test: "TestPowerCutOfALeaderNeedsNoOperator",
+		original: "return s.last\n", mutated: "return 0\n",
+	},
+	{
+		name:   "a leader that can't store an offered write resigns",
+		module: ".", file: leaderRules + "stage.go", pkg: "./" + leaderRules, test: "TestTranscripts",
+		original: "if end < l.offered {", mutated: "if false {",
+	},
+	{
+		name:   "a comparison ends the token for staged writes",
+		module: ".", file: leaderRules + "stage.go", pkg: "./" + leaderRules, test: "TestOfferOfAnEarlierLeaderProcessIsRefused",
+		original: "s.comparisons++", mutated: "",
+	},
+	{
+		name:   "a new epoch removes the staged write",
+		module: ".", file: "client/datanode/storage_calls.go", pkg: "./client/datanode/replicated", test: "TestPowerCutOfALeaderNeedsNoOperator",
+		original: "if a.Epoch > state.Epoch {", mutated: "if false {",
 	},
 }
