@@ -120,7 +120,7 @@ func (s *service) openReplica(info datanode.ReplicaInfo) (*replica, error) {
 	r := &replica{s: s, info: info, logger: s.logger.With("region_id", info.Region, "replica_id", info.ID), turn: semaphore.NewWeighted(1)}
 	r.ctx, r.stop = context.WithCancelCause(context.Background())
 	r.table.Store(info.Table)
-	r.backend, r.queue.turn = s.newBackend(r), make(chan struct{}, 1)
+	r.backend = s.newBackend(r)
 	s.storage.orphansMu.RLock()
 	defer s.storage.orphansMu.RUnlock()
 	if err := r.open(); err != nil {

@@ -174,7 +174,7 @@ func TestIdleRegionForgetsItsWriteIDs(t *testing.T) {
 	suite.Simulation(t)
 	simulateWith(t, onDisk, 1, func(t *testing.T, c *cluster) {
 		var clients sync.WaitGroup
-		for range 50 {
+		for range 80 {
 			clients.Go(func() { c.count(10, nil) })
 		}
 		clients.Wait()

@@ -22,6 +22,7 @@ import (
 	"github.com/metasrv/metasrv/client/datanode/internal/callstream"
 	"github.com/metasrv/metasrv/client/datanode/internal/copyqueue"
 	"github.com/metasrv/metasrv/client/datanode/internal/pacer"
+	"github.com/metasrv/metasrv/client/datanode/internal/workers"
 	"github.com/metasrv/metasrv/client/startup"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
@@ -78,6 +79,7 @@ func runDatanode(ctx context.Context, cfg Config, p program) (err error) {
 			return s.node.Run(running)
 		})
 	}
+	s.groups.Close()
 	if err == nil && ctx.Err() == nil {
 		err = context.Cause(running)
 	}
@@ -118,6 +120,7 @@ func (s *service) register(server *grpc.Server) {
 
 func (s *service) open(cfg Config) (err error) {
 	s.pacer = pacer.New(cfg.pacingCondition())
+	s.groups = workers.New()
 	s.copies = copyqueue.New(func() int { return s.node.CopyLimiter().Copies() })
 	s.versionSlots = semaphore.NewWeighted(maxVersionEntries)
 	s.pipelineBytes = semaphore.NewWeighted(cfg.nodePipelineBytes())

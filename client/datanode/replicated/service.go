@@ -12,8 +12,15 @@ import (
 	"github.com/metasrv/metasrv/client/datanode/internal/callstream"
 	"github.com/metasrv/metasrv/client/datanode/internal/copyqueue"
 	"github.com/metasrv/metasrv/client/datanode/internal/pacer"
+	"github.com/metasrv/metasrv/client/datanode/internal/workers"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// These types serve the calls of a stream.
+type (
+	writeHandler  = callstream.Handler[*datanodepb.WriteRequest, *datanodepb.WriteResponse]
+	appendHandler = callstream.Handler[*datanodepb.AppendRequest, *datanodepb.AppendResponse]
 )
 
 // service implements the gRPC services of a datanode.
@@ -27,7 +34,9 @@ type service struct {
 	peers   *conns.Pool
 	streams *callstream.Client
 	pacer   *pacer.Pacer
-	copies  *copyqueue.Queue
+	// groups runs the groups of writes.
+	groups *workers.Pool
+	copies *copyqueue.Queue
 	// retryCopiesAt is when a replica may get a snapshot again after it has failed to install one,
 	// in Unix nanoseconds.
 	retryCopiesAt atomic.Int64
@@ -50,6 +59,23 @@ func (s *service) CreateReplica(ctx context.Context, request *datanodepb.CreateR
 func (s *service) Write(ctx context.Context, request *datanodepb.WriteRequest) (*datanodepb.WriteResponse, error) {
 	began := time.Now()
 	result, err := s.write(ctx, request)
+	return s.writeResponse(began, result, err)
+}
+
+// startWrite is Write without a goroutine, for a program without schemas.
+func (s *service) startWrite(ctx context.Context, request *datanodepb.WriteRequest, respond func(*datanodepb.WriteResponse, error)) {
+	began := time.Now()
+	done := func(result []byte, err error) { respond(s.writeResponse(began, result, err)) }
+	err := checkWrite(request)
+	if err == nil {
+		err = s.enqueue(&queuedWrite{WriteRequest: request, ctx: ctx, done: done})
+	}
+	if err != nil {
+		done(nil, err)
+	}
+}
+
+func (s *service) writeResponse(began time.Time, result []byte, err error) (*datanodepb.WriteResponse, error) {
 	s.metrics.writes.observe(began, err)
 	return &datanodepb.WriteResponse{Result: result}, datanode.ToGRPC(err)
 }
@@ -75,12 +101,16 @@ func (s *service) AppendStream(stream datanodepb.Replication_AppendStreamServer)
 	if !s.streamsWrites {
 		return s.UnimplementedReplicationServer.AppendStream(stream)
 	}
-	return callstream.Serve(s.stopped, stream, s.Append)
+	return callstream.Serve(s.stopped, stream, appendHandler{Call: s.Append})
 }
 
 func (s *service) WriteStream(stream datanodepb.Datanode_WriteStreamServer) error {
 	if !s.streamsWrites {
 		return s.UnimplementedDatanodeServer.WriteStream(stream)
 	}
-	return callstream.Serve(s.stopped, stream, s.Write)
+	handler := writeHandler{Call: s.Write}
+	if !s.takesSchemas { // a write may have to wait for its schema
+		handler.Start = s.startWrite
+	}
+	return callstream.Serve(s.stopped, stream, handler)
 }

@@ -118,7 +118,7 @@ func (s *sharedService) WriteStream(stream datanodepb.Datanode_WriteStreamServer
 	if !s.streamsWrites {
 		return s.UnimplementedDatanodeServer.WriteStream(stream)
 	}
-	return callstream.Serve(s.stopped, stream, s.Write)
+	return callstream.Serve(s.stopped, stream, writeHandler{Call: s.Write})
 }
 
 func (s *sharedService) Read(ctx context.Context, request *datanodepb.ReadRequest) (*datanodepb.ReadResponse, error) {

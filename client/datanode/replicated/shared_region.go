@@ -101,17 +101,14 @@ func (r *sharedRegion) resign(cause error) error {
 }
 
 func (r *sharedRegion) write(ctx context.Context, request *datanodepb.WriteRequest) ([]byte, error) {
-	w := &queuedWrite{WriteRequest: request, done: make(chan error, 1)}
-	r.queue.add(w)
-	signal(r.queued)
-	select {
-	case <-ctx.Done():
-		r.queue.take(func(other *queuedWrite) bool { return other == w })
-		return nil, ctx.Err()
-	case err := <-w.done:
-		if err != nil {
-			return nil, err
-		}
+	_, err := awaitWrite(ctx, request, func(w *queuedWrite) error {
+		r.queue.add(w) // commitWrites has all turns
+		signal(r.queued)
+		return nil
+	})
+	if err != nil {
+		r.queue.endCanceled()
+		return nil, err
 	}
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -164,7 +161,7 @@ func (r *sharedRegion) commitGroup() error {
 	version := r.dataVersionToLog()
 	group, early := splitByVersion(refuseLate(group, now), version)
 	for _, w := range early {
-		w.done <- w.versionError(r.info.Region, version)
+		w.finish(nil, w.versionError(r.info.Region, version))
 	}
 	if len(group) == 0 && len(r.held) == 0 {
 		return nil
@@ -178,7 +175,7 @@ func (r *sharedRegion) commitGroup() error {
 		ended = append(ended, group...)
 	}
 	for _, w := range ended {
-		w.done <- err
+		w.finish(nil, err)
 	}
 	return err
 }

@@ -211,7 +211,7 @@ func TestSharedRegionReopensAfterAFailedApply(t *testing.T) {
 
 func TestIdleSharedRegionForgetsWriteIDs(t *testing.T) {
 	simulateShared(t, 1, func(t *testing.T, c *sharedCluster) {
-		c.count(600, nil)
+		c.count(maxIdleIDBytes/writeIDBytes, nil)
 		time.Sleep(recordDelay)
 		before := c.logObjects.Load()
 		time.Sleep(3 * idleExpiry)

@@ -36,6 +36,7 @@ type upkeep struct {
 // runUpkeep runs one round. What may wait runs in work.
 func (r *replica) runUpkeep(work *sync.WaitGroup) {
 	r.watchApply()
+	r.queue.endCanceled()
 	r.history.Trim(r.log.Start().Seq, maxRefusals)
 	u := &r.upkeep
 	if r.wantsSnapshot() {

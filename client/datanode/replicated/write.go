@@ -5,8 +5,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -37,48 +35,6 @@ type leaderState struct {
 	offers      sentOffers
 }
 
-// queuedWrite is a request that waits for the log.
-type queuedWrite struct {
-	*datanodepb.WriteRequest
-	// done gets nil when the write has been applied.
-	done chan error
-	// size is the size of its entry in bytes.
-	size int
-	// taken is true once the write has left the queue.
-	taken atomic.Bool
-}
-
-// writeQueue has the waiting writes of a region. The request that has the turn runs a group of them
-// as one write of the Node, so they share its checks, its sync and its messages.
-type writeQueue struct {
-	turn    chan struct{}
-	mu      sync.Mutex
-	waiting []*queuedWrite
-}
-
-func (q *writeQueue) add(w *queuedWrite) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.waiting = append(q.waiting, w)
-}
-
-// take removes and returns the first writes that match, up to batchBytes.
-func (q *writeQueue) take(matches func(*queuedWrite) bool) (group []*queuedWrite) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	size := 0
-	q.waiting = slices.DeleteFunc(q.waiting, func(w *queuedWrite) bool {
-		if size >= batchBytes || !matches(w) {
-			return false
-		}
-		w.taken.Store(true)
-		group = append(group, w)
-		size += len(w.GetKey()) + len(w.GetValue())
-		return true
-	})
-	return group
-}
-
 func checkSize(bytes int) error {
 	if bytes > MaxWriteBytes {
 		return metasrv.InvalidArgument("value", "has %d bytes with its key, at most %d are allowed", bytes, MaxWriteBytes)
@@ -104,50 +60,26 @@ func (s *service) write(ctx context.Context, request *datanodepb.WriteRequest) (
 	if err := s.logSchema(ctx, request.GetRoute()); err != nil {
 		return nil, err
 	}
-	size := sharedlog.EntrySize(&datanodepb.Entry{Key: request.GetKey(), Value: request.GetValue(), WriteId: request.GetWriteId()})
-	r, err := s.node.Lookup(request.GetRoute())
-	if err == nil {
-		s.recordKey(request.GetRoute(), request.GetKey())
-		err = s.node.AdmitWrite(request.GetRoute(), size)
-	}
-	if err == nil {
-		err = r.awaitApplied(ctx, &queuedWrite{WriteRequest: request, done: make(chan error, 1), size: size})
-	}
-	if err == nil {
-		err = r.confirmOutcomes(ctx)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return r.resultOf(request.GetWriteId())
+	return awaitWrite(ctx, request, s.enqueue)
 }
 
-func (r *replica) awaitApplied(ctx context.Context, w *queuedWrite) error {
-	r.s.pacer.Writes.Add(1)
-	defer r.s.pacer.Writes.Add(-1)
-	r.queue.add(w)
-	for {
-		turn := r.queue.turn
-		if w.taken.Load() {
-			turn = nil // a later group would delay the response
-		}
-		select {
-		case err := <-w.done:
-			return err
-		case <-ctx.Done():
-			r.queue.take(func(other *queuedWrite) bool { return other == w })
-			return ctx.Err()
-		case turn <- struct{}{}:
-			if w.taken.Load() {
-				<-turn
-			} else {
-				r.runGroup(w.GetRoute())
-			}
-			if len(w.done) > 0 {
-				return <-w.done
-			}
-		}
+// enqueue admits a write, and adds it to the queue of its region. After an error, w is not done.
+func (s *service) enqueue(w *queuedWrite) error {
+	r, err := s.node.Lookup(w.GetRoute())
+	if err != nil {
+		return err
 	}
+	s.recordKey(w.GetRoute(), w.GetKey())
+	w.size = sharedlog.EntrySize(&datanodepb.Entry{Key: w.GetKey(), Value: w.GetValue(), WriteId: w.GetWriteId()})
+	if err := s.node.AdmitWrite(w.GetRoute(), w.size); err != nil {
+		return err
+	}
+	w.running = &s.pacer.Writes
+	w.running.Add(1)
+	if r.queue.add(w) {
+		s.groups.Go(r.runGroup)
+	}
+	return nil
 }
 
 // newEntries returns an entry for each write that is not a retry of an applied one.
@@ -172,7 +104,7 @@ func refuseLate(group []*queuedWrite, now time.Time) []*queuedWrite {
 		}
 		refusal := status.Newf(codes.Unavailable, "the write began %s ago on the datanode's clock", age)
 		detailed, _ := refusal.WithDetails(&datanodepb.ClockReading{UnixMs: now.UnixMilli()})
-		w.done <- cmp.Or(detailed, refusal).Err()
+		w.finish(nil, cmp.Or(detailed, refusal).Err())
 		return true
 	})
 }
@@ -182,8 +114,6 @@ type logWriter struct {
 	r       *replica
 	epoch   uint64
 	version uint32
-	// mayStage lets the followers write the entries at the same time, if that is worth it.
-	mayStage bool
 }
 
 func (w logWriter) append(entries ...*datanodepb.Entry) error {
@@ -193,7 +123,7 @@ func (w logWriter) append(entries ...*datanodepb.Entry) error {
 	}
 	previous := w.r.LogEnd()
 	w.r.noteEntriesToConfirm(previous.Seq, entries)
-	if w.mayStage && w.r.s.isWorthStaging(entries) {
+	if w.r.s.isWorthStaging(entries) {
 		return w.r.log.AppendAndNotify(previous, entries, func() { w.r.offer(previous, entries) })
 	}
 	return w.r.log.Append(previous, entries)
@@ -211,7 +141,7 @@ func (r *replica) appendAsLeader(ctx context.Context, route *datanode.Route, sto
 		}
 		err := cmp.Or(r.checkLogMayGrow(), r.s.storage.noteDataVersion(version))
 		if err == nil {
-			err = store(logWriter{r: r, epoch: epoch, version: version})
+			err = store(logWriter{r, epoch, version})
 		}
 		end = r.LogEnd()
 		return 0, err

@@ -26,25 +26,34 @@ type writeGroup struct {
 	nextTurn *time.Timer
 }
 
-// runGroup runs waiting writes with the given route, and ends the caller's turn. One impatient
-// client must not fail the others, so it has no request's context.
-func (r *replica) runGroup(route *datanode.Route) {
-	g := &writeGroup{r: r, route: route, round: r.s.pacer.Join()}
+// runGroup runs the waiting writes that have the route of the oldest one, and ends the caller's
+// turn. One impatient client must not fail the others, so it has no request's context.
+func (r *replica) runGroup() {
+	g := &writeGroup{r: r, round: r.s.pacer.Join()}
 	if g.round != nil {
 		r.s.metrics.pacedGroups.Inc()
 	}
-	_, err := r.appendAsLeader(r.s.aborted, route, g.store)
+	g.route = r.queue.firstRoute()
+	if g.route == nil {
+		g.endTurn()
+		return
+	}
+	_, err := r.appendAsLeader(r.s.aborted, g.route, g.store)
 	g.leaveWindow(err)
-	hasTurn := g.nextTurn == nil || g.nextTurn.Stop()
-	g.respond(err)
-	if hasTurn {
+	if !g.admitted && err != nil {
+		g.writes = r.queue.take(g.hasRouteOf)
+	}
+	if g.nextTurn == nil || g.nextTurn.Stop() {
 		g.endTurn()
 	}
+	g.respond(err)
 }
 
 func (g *writeGroup) endTurn() {
 	g.round.Leave()
-	<-g.r.queue.turn
+	if g.r.queue.endTurn() {
+		g.r.s.groups.Go(g.r.runGroup)
+	}
 }
 
 func (g *writeGroup) hasRouteOf(w *queuedWrite) bool {
@@ -74,7 +83,6 @@ func (g *writeGroup) store(log logWriter) error {
 		e.OutcomeIsConfirmed = r.followers.haveOtherBuild.Load()
 		r.info.Units.Wrote(sharedlog.EntrySize(e))
 	}
-	log.mayStage = g.round == nil // a busy processor has no time for further messages
 	if err := log.append(entries...); err != nil {
 		return err
 	}
@@ -123,15 +131,34 @@ func (g *writeGroup) leaveWindow(err error) {
 	}
 }
 
+// respond ends the writes of the group. err is the result of its write of the Node.
 func (g *writeGroup) respond(err error) {
 	r := g.r
-	if !g.admitted && err != nil {
-		g.writes = r.queue.take(g.hasRouteOf)
+	for _, w := range g.early {
+		w.finish(nil, cmp.Or(err, w.versionError(r.info.Region, r.dataVersionToLog())))
+	}
+	if err == nil {
+		err = g.confirmOutcomes()
 	}
 	for _, w := range g.writes {
-		w.done <- err
+		if err != nil {
+			w.finish(nil, err)
+		} else {
+			w.finish(r.resultOf(w.GetWriteId()))
+		}
 	}
-	for _, w := range g.early {
-		w.done <- cmp.Or(err, w.versionError(r.info.Region, r.dataVersionToLog()))
+}
+
+// confirmOutcomes is replica.confirmOutcomes for as long as one of the callers waits.
+func (g *writeGroup) confirmOutcomes() (err error) {
+	for _, w := range g.writes {
+		err = w.ctx.Err()
+		if err == nil {
+			err = g.r.confirmOutcomes(w.ctx)
+		}
+		if err == nil || w.ctx.Err() == nil {
+			break
+		}
 	}
+	return err
 }

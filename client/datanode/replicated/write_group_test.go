@@ -3,6 +3,7 @@ package replicated
 import (
 	"context"
 	"errors"
+	"sync"
 	"testing"
 	"time"
 
@@ -27,6 +28,25 @@ func TestPipelinedLeaderWithAHangingEngineIsReplaced(t *testing.T) {
 			t.Errorf("node %d still leads", leader.id)
 		}
 	})
+}
+
+// No group ends, so only the upkeep can free the memory of the writes.
+func TestQueueBehindAHangingGroupEndsCanceledWrites(t *testing.T) {
+	n := newLocalNode(t, countersProgram(1<<20))
+	r := n.replica(1)
+	gone, cancel := context.WithCancel(t.Context())
+	var results []error
+	for _, ctx := range []context.Context{gone, t.Context()} {
+		r.queue.add(&queuedWrite{ctx: ctx, done: func(_ []byte, err error) { results = append(results, err) }})
+	}
+	cancel()
+	r.runUpkeep(&sync.WaitGroup{})
+	if len(results) != 1 || !errors.Is(results[0], context.Canceled) {
+		t.Errorf("the writes have ended with %v, want one cancellation", results)
+	}
+	if got := len(r.queue.waiting); got != 1 {
+		t.Errorf("%d writes are waiting, want 1", got)
+	}
 }
 
 // repeatWrites is an interceptor that sends each write again while its first attempt is in flight.

@@ -4,7 +4,6 @@ package callstream
 
 import (
 	"context"
-	"runtime"
 	"sync"
 	"time"
 
@@ -21,6 +20,8 @@ import (
 const (
 	// A message has at most maxCalls. A call above maxCallBytes is unary, so it delays no other.
 	maxCalls, maxCallBytes = 100, 32 << 10
+	// maxMessageBytes is the size at which a message takes no further call. A response may be large.
+	maxMessageBytes = 1 << 20
 	// reopenDelay is the pause after a stream has failed.
 	reopenDelay = time.Second
 )
@@ -78,19 +79,15 @@ func (c *Client) Invoke(ctx context.Context, conn *grpc.ClientConn, request, res
 // doesn't wait, so it sends nothing without a stream, or if the stream's queue is full.
 func (c *Client) Notify(conn *grpc.ClientConn, request proto.Message) bool {
 	l := c.linkOf(conn)
-	if l == nil || proto.Size(request) > maxCallBytes {
+	if l == nil || l.calls.len() >= maxCalls || proto.Size(request) > maxCallBytes {
 		return false
 	}
 	data, err := proto.MarshalOptions{UseCachedSize: true}.Marshal(request)
 	if err != nil {
 		return false
 	}
-	select {
-	case l.calls <- &datanodepb.Call{Message: data}:
-		return true
-	default:
-		return false
-	}
+	l.calls.add(&datanodepb.Call{Message: data})
+	return true
 }
 
 // linkOf returns a link that the server has accepted, or nil. It opens one in the background.
@@ -112,8 +109,7 @@ func (c *Client) setLink(conn *grpc.ClientConn, l *link) {
 }
 
 func (c *Client) run(conn *grpc.ClientConn) {
-	l := &link{calls: make(chan *datanodepb.Call, maxCalls), waiting: map[uint64]chan *datanodepb.Call{}}
-	l.meter.Streams = true
+	l := newLink()
 	err := c.receive(conn, l)
 	c.setLink(conn, nil)
 	l.end(status.Error(codes.Unavailable, status.Convert(err).Message()))
@@ -141,7 +137,7 @@ func (c *Client) receive(conn *grpc.ClientConn, l *link) error {
 	if err != nil {
 		return err
 	}
-	c.work.Go(func() { _ = sendBatches(ctx, l.calls, stream.SendMsg) }) // RecvMsg returns the error
+	c.work.Go(func() { _ = l.send(ctx, stream) }) // RecvMsg returns the error
 	c.setLink(conn, l)
 	for {
 		results := &datanodepb.Calls{}
@@ -149,27 +145,5 @@ func (c *Client) receive(conn *grpc.ClientConn, l *link) error {
 			return err
 		}
 		l.deliver(results.GetCalls()...)
-	}
-}
-
-// sendBatches sends all that is waiting in calls at a time, until ctx is done and nothing waits.
-func sendBatches(ctx context.Context, calls <-chan *datanodepb.Call, send func(message any) error) error {
-	for {
-		select {
-		case <-ctx.Done():
-			if len(calls) == 0 {
-				return nil
-			}
-		case call := <-calls:
-			runtime.Gosched() // a sync has usually woken more senders
-			batch := append(make([]*datanodepb.Call, 0, 1+len(calls)), call)
-			for len(batch) < cap(batch) && len(call.GetMessage()) <= maxCallBytes { // a response may be large
-				call = <-calls
-				batch = append(batch, call)
-			}
-			if err := send(&datanodepb.Calls{Calls: batch}); err != nil {
-				return err
-			}
-		}
 	}
 }

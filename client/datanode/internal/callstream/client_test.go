@@ -24,8 +24,11 @@ type echo struct {
 	datanodepb.UnimplementedDatanodeServer
 	stopped context.Context
 	stop    context.CancelFunc
-	unary   atomic.Int32
-	call    func(ctx context.Context, delay, value string) error
+	// starts is true if the stream's handler has a Start.
+	starts          bool
+	unary, streamed atomic.Int32
+	notify          func(value string) bool
+	call            func(ctx context.Context, delay, value string) error
 }
 
 func respond(ctx context.Context, request *datanodepb.WriteRequest) (*datanodepb.WriteResponse, error) {
@@ -46,7 +49,18 @@ func (e *echo) Write(ctx context.Context, request *datanodepb.WriteRequest) (*da
 }
 
 func (e *echo) WriteStream(stream datanodepb.Datanode_WriteStreamServer) error {
-	return Serve(e.stopped, stream, respond)
+	handler := Handler[*datanodepb.WriteRequest, *datanodepb.WriteResponse]{Call: e.respondInStream}
+	if e.starts {
+		handler.Start = func(ctx context.Context, request *datanodepb.WriteRequest, done func(*datanodepb.WriteResponse, error)) {
+			go func() { done(e.respondInStream(ctx, request)) }()
+		}
+	}
+	return Serve(e.stopped, stream, handler)
+}
+
+func (e *echo) respondInStream(ctx context.Context, request *datanodepb.WriteRequest) (*datanodepb.WriteResponse, error) {
+	e.streamed.Add(1)
+	return respond(ctx, request)
 }
 
 func wantCode(t *testing.T, err error, want codes.Code) {
@@ -56,11 +70,17 @@ func wantCode(t *testing.T, err error, want codes.Code) {
 	}
 }
 
-// withEcho runs a test after the first call, which opens the stream.
+// withEcho runs a test for both kinds of handlers, after the first call, which opens the stream.
 func withEcho(t *testing.T, streamMethod string, test func(*testing.T, *echo)) {
+	t.Run("Call", func(t *testing.T) { runEcho(t, &echo{}, streamMethod, test) })
+	t.Run("Start", func(t *testing.T) { runEcho(t, &echo{starts: true}, streamMethod, test) })
+}
+
+func runEcho(t *testing.T, e *echo, streamMethod string, test func(*testing.T, *echo)) {
 	synctest.Test(t, func(t *testing.T) {
 		const addr = "10.0.0.1:1"
-		e, server, host := &echo{}, grpc.NewServer(), new(memnet.Net).Host(addr)
+		server := grpc.NewServer()
+		host := new(memnet.Net).Host(addr)
 		e.stopped, e.stop = context.WithCancel(t.Context())
 		datanodepb.RegisterDatanodeServer(server, e)
 		listener, err := host.Listen(addr)
@@ -79,6 +99,9 @@ func withEcho(t *testing.T, streamMethod string, test func(*testing.T, *echo)) {
 				t.Errorf("the response to %.20s is %.20s", value, resp.GetResult())
 			}
 			return err
+		}
+		e.notify = func(value string) bool {
+			return c.Notify(conn, &datanodepb.WriteRequest{Key: []byte("0"), Value: []byte(value)})
 		}
 		wantCode(t, e.call(t.Context(), "1s", "first"), codes.OK)
 		e.unary.Store(0)
@@ -103,6 +126,37 @@ func TestEachCallGetsItsResponse(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestNotificationNeedsAStream(t *testing.T) {
+	for method, want := range map[string]int32{writeStream: 1, "/an.earlier/Release": 0} {
+		withEcho(t, method, func(t *testing.T, e *echo) {
+			if queued := e.notify("small"); queued != (want == 1) {
+				t.Errorf("%s: Notify returns %t", method, queued)
+			}
+			if e.notify(strings.Repeat("x", maxCallBytes)) {
+				t.Errorf("%s: a large notification is queued", method)
+			}
+			synctest.Wait()
+			if got := e.streamed.Load() + e.unary.Load(); got != want {
+				t.Errorf("%s: the server has got %d calls, want %d", method, got, want)
+			}
+		})
+	}
+}
+
+// Nothing sends the calls, as on a link that has stalled.
+func TestCanceledCallLeavesTheOutbox(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLink()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err := l.call(ctx, []byte("request"))
+		wantCode(t, err, codes.DeadlineExceeded)
+		if n := l.calls.len(); n != 0 {
+			t.Errorf("%d calls are still waiting", n)
+		}
+	})
 }
 
 func TestLateAndMissingResponses(t *testing.T) {

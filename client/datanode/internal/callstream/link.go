@@ -8,6 +8,7 @@ import (
 	"time"
 
 	statuspb "google.golang.org/genproto/googleapis/rpc/status"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -18,16 +19,48 @@ import (
 
 // link has the open calls of one stream.
 type link struct {
-	calls chan *datanodepb.Call
+	calls *outbox
 	// meter follows the stream. openBytes is the size of all open calls.
 	meter     transfer.Meter
 	openBytes atomic.Int64
+	// overlapped is true if calls have overlapped, in the last message or since.
+	overlapped atomic.Bool
 
 	mu     sync.Mutex
 	lastID uint64
 	// waiting has a channel for each open call. It gets nil if the stream ends with err.
 	waiting map[uint64]chan *datanodepb.Call
 	err     error
+}
+
+func newLink() *link {
+	l := &link{calls: newOutbox(), waiting: map[uint64]chan *datanodepb.Call{}}
+	l.meter.Streams = true
+	return l
+}
+
+// send sends all waiting calls at a time, until ctx is done.
+func (l *link) send(ctx context.Context, stream grpc.ClientStream) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-l.calls.filled:
+		}
+		if l.overlapped.Swap(false) {
+			l.calls.gather()
+		}
+		calls := l.calls.take()
+		if len(calls) == 0 {
+			continue
+		}
+		if len(calls) > 1 {
+			l.overlapped.Store(true)
+		}
+		if err := stream.SendMsg(&datanodepb.Calls{Calls: calls}); err != nil {
+			return err
+		}
+	}
 }
 
 // call returns the encoded response to an encoded request.
@@ -42,15 +75,14 @@ func (l *link) call(ctx context.Context, request []byte) ([]byte, error) {
 		defer l.openBytes.Add(-int64(len(request)))
 		defer m.Leave()
 	}
-	for calls := l.calls; ; calls = nil {
-		select {
-		case calls <- call:
-		case response := <-result:
-			return l.decode(response)
-		case <-ctx.Done():
-			l.deliver(call)
-			return nil, status.FromContextError(ctx.Err()).Err()
-		}
+	l.calls.add(call)
+	select {
+	case response := <-result:
+		return l.decode(response)
+	case <-ctx.Done():
+		l.calls.remove(call)
+		l.deliver(call)
+		return nil, status.FromContextError(ctx.Err()).Err()
 	}
 }
 
@@ -58,7 +90,11 @@ func (l *link) register(call *datanodepb.Call, result chan *datanodepb.Call) err
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.lastID++
-	call.Id, l.waiting[l.lastID] = l.lastID, result
+	call.Id = l.lastID
+	l.waiting[l.lastID] = result
+	if len(l.waiting) > 1 {
+		l.overlapped.Store(true)
+	}
 	return l.err
 }
 

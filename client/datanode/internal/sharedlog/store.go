@@ -58,6 +58,8 @@ type Store struct {
 	nextIndex, serial uint64
 	queue             []*write
 	writing, closed   bool
+	// overlapped is true if writes have overlapped, in the last batch or since.
+	overlapped bool
 	// changed is true if the manifest is outdated.
 	changed bool
 	// cachedBytes is the sum over all logs.

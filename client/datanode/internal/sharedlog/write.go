@@ -83,12 +83,17 @@ func (s *Store) store(records []record, onStored func(i int)) error {
 	if !s.writing {
 		w.done <- errStoreBatch
 	}
-	s.queue, s.writing = append(s.queue, w), true
+	s.overlapped = s.overlapped || s.writing
+	gathers := s.overlapped
+	s.queue = append(s.queue, w)
+	s.writing = true
 	s.mu.Unlock()
 	if err := <-w.done; !errors.Is(err, errStoreBatch) {
 		return err
 	}
-	runtime.Gosched() // writes that are about to arrive can share the sync
+	if gathers {
+		runtime.Gosched() // writes that are about to arrive can share the sync
+	}
 	s.storeBatch()
 	return <-w.done
 }
@@ -142,6 +147,7 @@ func (s *Store) takeBatch() (batch []*write, records []*record, bytes int) {
 			records, bytes = append(records, r), bytes+len(r.data)
 		}
 	}
+	s.overlapped = len(s.queue) > 1
 	batch = slices.Clone(s.queue[:n])
 	s.queue = slices.Delete(s.queue, 0, n)
 	return batch, records, bytes
