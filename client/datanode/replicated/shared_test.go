@@ -211,7 +211,7 @@ func TestSharedRegionReopensAfterAFailedApply(t *testing.T) {
 
 func TestIdleSharedRegionForgetsWriteIDs(t *testing.T) {
 	simulateShared(t, 1, func(t *testing.T, c *sharedCluster) {
-		c.count(maxIdleIDBytes/writeIDBytes, nil)
+		c.count(1000, nil)
 		time.Sleep(recordDelay)
 		before := c.logObjects.Load()
 		time.Sleep(3 * idleExpiry)
@@ -221,7 +221,7 @@ func TestIdleSharedRegionForgetsWriteIDs(t *testing.T) {
 		}
 		owner, _ := c.owner()
 		c.kill(owner)
-		c.startWrite("601")()
+		c.startWrite("1001")()
 	})
 }
 
