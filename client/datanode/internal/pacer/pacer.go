@@ -4,7 +4,6 @@ package pacer
 
 import (
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -17,16 +16,16 @@ const (
 
 // Pacer divides the work of a node into rounds. It is safe for concurrent use.
 type Pacer struct {
-	// Writes counts the running and waiting writes. The caller maintains it.
-	Writes atomic.Int64
 	isBusy func() bool
 
 	mu sync.Mutex
-	// next collects members during a round. Otherwise it is nil.
-	next *Round
+	// writes counts the running and waiting writes.
+	writes int
+	// next collects members while current is running or pausing. Both are nil without pacing.
+	current, next *Round
 }
 
-// Round is work that begins together.
+// Round is work that begins together. A pause follows, in which clients send their next writes.
 type Round struct {
 	p *Pacer
 	// begun is closed at beganAt. timer begins the next round after length.
@@ -35,62 +34,125 @@ type Round struct {
 	timer   *time.Timer
 	length  time.Duration
 	members int
+	// arrivals counts the writes that have arrived for the round. expected is the number that the
+	// node had when the previous round ended.
+	arrivals, expected int
 }
 
 // New returns a Pacer that works while isBusy returns true. Calls of isBusy don't overlap.
 func New(isBusy func() bool) *Pacer { return &Pacer{isBusy: isBusy} }
 
-// Join waits for the next round, which the caller must leave. It returns nil without pacing.
-func (p *Pacer) Join() *Round {
+// AddWrite counts a write that has arrived, until RemoveWrite. The pause ends once the node has as
+// many writes again as before.
+func (p *Pacer) AddWrite() {
 	p.mu.Lock()
-	first := p.next == nil
-	if first && !p.shouldPace() {
-		p.mu.Unlock()
-		return nil
+	defer p.mu.Unlock()
+	p.writes++
+	if p.next == nil {
+		return
 	}
-	if first {
-		p.next = p.newRound()
+	p.next.arrivals++
+	if p.next.arrivals >= p.next.expected {
+		p.endPause()
 	}
-	r := p.next
-	r.members++
-	p.mu.Unlock()
-	if first {
+}
+
+// RemoveWrite notes that a write has ended.
+func (p *Pacer) RemoveWrite() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.writes--
+}
+
+// ShareSync notes that the node is about to sync the writes of a peer. If half of the expected
+// writes have arrived, the pause ends, so that they share that sync. So the nodes get in step.
+func (p *Pacer) ShareSync() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.next != nil && 2*p.next.arrivals >= p.next.expected {
+		p.endPause()
+	}
+}
+
+// endPause begins the next round, if it has members and the current one has none. p.mu is held.
+func (p *Pacer) endPause() {
+	if p.current.members == 0 && p.next.members > 0 && p.current.timer.Stop() {
 		p.beginRound()
 	}
-	<-r.begun
+}
+
+// Join waits for the next round, which the caller must leave. It returns nil without pacing.
+func (p *Pacer) Join() *Round {
+	r := p.join()
+	if r != nil {
+		<-r.begun
+	}
 	return r
 }
 
-func (p *Pacer) shouldPace() bool { return p.Writes.Load() >= minWrites && p.isBusy() }
+func (p *Pacer) join() *Round {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if r := p.next; r != nil {
+		r.members++
+		return r
+	}
+	if !p.shouldPace() {
+		return nil
+	}
+	r := p.newRound()
+	r.members = 1
+	r.arrivals = p.writes
+	p.next = r
+	p.beginRound()
+	return r
+}
+
+func (p *Pacer) shouldPace() bool { return p.writes >= minWrites && p.isBusy() }
 
 func (p *Pacer) newRound() *Round {
 	return &Round{p: p, length: maxRoundTime, begun: make(chan struct{})}
 }
 
+// beginRound starts the members of p.next. p.mu is held.
 func (p *Pacer) beginRound() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
 	r := p.next
-	if p.next = nil; r.members > 0 && p.shouldPace() {
-		p.next, r.beganAt, r.timer = p.newRound(), time.Now(), time.AfterFunc(maxRoundTime, p.beginRound)
+	defer close(r.begun)
+	if r.members == 0 || !p.shouldPace() {
+		p.current = nil
+		p.next = nil
+		return
 	}
-	close(r.begun)
+	p.current = r
+	p.next = p.newRound()
+	r.beganAt = time.Now()
+	r.timer = time.AfterFunc(maxRoundTime, func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.beginRound()
+	})
 }
 
 // Leave ends the work of a member. r may be nil.
 //
-// A round lasts half as long again as its slowest member, so that clients can send their next
-// writes. It lasts at most twice as long as its fastest member, so a slow region sets no pace.
+// With its pause, a round lasts at most twice as long as its slowest member. It lasts at most three
+// times as long as its fastest member, so a slow region sets no pace.
 func (r *Round) Leave() {
-	if r == nil || r.timer == nil {
+	if r == nil {
 		return
 	}
-	r.p.mu.Lock()
-	defer r.p.mu.Unlock()
+	p := r.p
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if r != p.current {
+		return
+	}
 	took := time.Since(r.beganAt)
-	pause := took
-	if r.members--; r.members == 0 {
-		pause /= 2
+	pause := 2 * took
+	r.members--
+	if r.members == 0 {
+		pause = took
+		p.next.expected = r.arrivals + p.next.arrivals
 	}
 	if took+pause < r.length && r.timer.Stop() {
 		r.length = took + pause

@@ -21,15 +21,15 @@ func TestRounds(t *testing.T) {
 	}{
 		"a free processor": {0, minWrites, quick, []int64{0, 1, 5, 7, 100}},
 		"few writes":       {1000, minWrites - 1, quick, []int64{0, 1, 5, 7, 100}},
-		"a busy processor": {1000, minWrites, quick, []int64{0, 6, 6, 9, 100}},
-		"the load ends":    {3, minWrites, quick, []int64{0, 6, 6, 7, 100}},
-		"a slow region":    {1000, minWrites, [][2]int{{0, 4}, {1, 15}, {1, 1}, {7, 1}}, []int64{0, 6, 6, 8}},
-		"a stalled region": {1000, minWrites, stalled, []int64{0, 20, 23, 100}},
+		"a busy processor": {1000, minWrites, quick, []int64{0, 8, 8, 8, 100}},
+		"the load ends":    {3, minWrites, [][2]int{{0, 4}, {1, 2}, {9, 2}}, []int64{0, 8, 9}},
+		"a slow region":    {1000, minWrites, [][2]int{{0, 4}, {1, 15}, {1, 1}, {9, 1}}, []int64{0, 8, 8, 11}},
+		"a stalled region": {1000, minWrites, stalled, []int64{0, 20, 24, 100}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			start, began := time.Now(), make([]int64, len(test.jobs))
 			p := New(func() bool { return time.Since(start).Milliseconds() < test.busyUntil })
-			p.Writes.Store(test.writes)
+			p.writes = int(test.writes)
 			var jobs sync.WaitGroup
 			for i, job := range test.jobs {
 				jobs.Go(func() {
@@ -41,6 +41,39 @@ func TestRounds(t *testing.T) {
 			}
 			if jobs.Wait(); !slices.Equal(began, test.want) {
 				t.Errorf("%s: the jobs began at %v, want %v", name, began, test.want)
+			}
+		})
+	}
+}
+
+// The first round has minWrites writes. It takes 4 ms, so its pause ends after 8 ms at the latest.
+func TestPauseEndsEarly(t *testing.T) {
+	for name, test := range map[string]struct {
+		arrivals int
+		peer     bool
+		want     time.Duration
+	}{
+		"all writes are back":             {minWrites, false, 5 * time.Millisecond},
+		"one is missing":                  {minWrites - 1, false, 8 * time.Millisecond},
+		"half are back for a peer's sync": {minWrites / 2, true, 5 * time.Millisecond},
+		"fewer are back for that sync":    {minWrites/2 - 1, true, 8 * time.Millisecond},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			start := time.Now()
+			p := New(func() bool { return true })
+			p.writes = minWrites
+			time.AfterFunc(4*time.Millisecond, p.Join().Leave)
+			time.AfterFunc(5*time.Millisecond, func() {
+				for range test.arrivals {
+					p.AddWrite()
+				}
+				if test.peer {
+					p.ShareSync()
+				}
+			})
+			p.Join().Leave()
+			if got := time.Since(start); got != test.want {
+				t.Errorf("%s: the second round began after %s, want %s", name, got, test.want)
 			}
 		})
 	}
