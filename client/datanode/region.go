@@ -4,6 +4,7 @@ import (
 	"math"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/semaphore"
 
@@ -29,6 +30,8 @@ type region struct {
 	// entries of a follower. storage guards them.
 	writing *leadership
 	staging leader.Staging
+	// stageTime is how long the last Stage has taken, until the log grows. storage guards it.
+	stageTime time.Duration
 	// replaced is the last damaged replica that AddLearner has deleted. storage guards it.
 	replaced metasrv.ReplicaID
 	// acknowledged is the last entry that a leader may have acknowledged before its damage, or nil.

@@ -2,6 +2,7 @@ package datanode
 
 import (
 	"context"
+	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/datanode/internal/leader"
@@ -59,7 +60,9 @@ func (n *Node[R]) Stage(ctx context.Context, route *Route, stage func(r R) error
 		if !follows || !g.staging.Begin(route, state.Epoch, leader.Position(state.LogEnd)) {
 			return errNotStaged
 		}
-		return m.storeWrite(state, true, func() error {
+		began := time.Now()
+		defer func() { g.stageTime = time.Since(began) }()
+		return m.storeWrite(g, state, true, func() error {
 			return n.store.write(route, func(r R) (int, error) { return 0, stage(r) })
 		})
 	})

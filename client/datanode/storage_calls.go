@@ -139,7 +139,7 @@ func (m *Manager) storeAssignment(ctx context.Context, state ReplicaState, a Ass
 
 // storeWrite calls the store callback of Write or Follow, and checks that the files are still
 // there. awaited is false if no client waits for the call, which may then be a long copy.
-func (m *Manager) storeWrite(before ReplicaState, awaited bool, store func() error) error {
+func (m *Manager) storeWrite(g *region, before ReplicaState, awaited bool, store func() error) error {
 	s, began := &m.calls, time.Now()
 	if awaited {
 		defer s.watch(before)()
@@ -149,7 +149,8 @@ func (m *Manager) storeWrite(before ReplicaState, awaited bool, store func() err
 	if err != nil || m.state(before.Region).LogEnd.Seq <= before.LogEnd.Seq {
 		return err
 	}
-	took := time.Since(began)
+	took := time.Since(began) + g.stageTime
+	g.stageTime = 0
 	s.update(before, func(c *replicaCalls) {
 		c.failures = 0
 		// A series goes on after the replica has left the in-sync set, but a copy doesn't start

@@ -2,6 +2,7 @@ package datanode
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -101,11 +102,11 @@ func (m *Manager) Write(ctx context.Context, route *Route, store func(Append) er
 			return err
 		}
 		g.writing = l
-		storeErr = m.storeWrite(before, true, func() error { return store(a) })
+		storeErr = m.storeWrite(g, before, true, func() error { return store(a) })
 		g.writing = nil
 		m.recordError(l.region.id, storeErr)
 		end := m.state(l.region.id).LogEnd
-		write := leader.Write{LogEnd: end.Seq, Empty: end == before.LogEnd, Took: time.Since(began)}
+		write := leader.Write{LogEnd: end.Seq, Empty: end == before.LogEnd, Err: storeErr, Took: time.Since(began)}
 		if storeErr == nil && !write.Empty && (end.Epoch != l.epoch || end.Seq <= before.LogEnd.Seq) {
 			return metasrv.ErrInternal.With("region %s: a write in epoch %d has moved LogEnd from %v to %v", l.region.id, l.epoch, before.LogEnd, end)
 		}
@@ -116,6 +117,9 @@ func (m *Manager) Write(ctx context.Context, route *Route, store func(Append) er
 		return err
 	}
 	if err := l.await(ctx, replication); err != nil {
+		if storeErr != nil && errors.Is(l.region.checkNotResigned(l.epoch), storeErr) {
+			return storeErr // it has ended the leadership
+		}
 		return err
 	}
 	return storeErr // a refusal, such as "exists", is a read
@@ -149,7 +153,7 @@ func (m *Manager) Follow(ctx context.Context, route *Route, store func() error) 
 		}
 		g.followed = leader.Followed{Epoch: epoch, Forks: forks}
 		defer awaitWriteSlot(ctx, m.followerSlots)()
-		if err := m.storeWrite(before, route.GetAwaited(), store); err != nil {
+		if err := m.storeWrite(g, before, route.GetAwaited(), store); err != nil {
 			return err
 		}
 		stored := m.state(g.id)

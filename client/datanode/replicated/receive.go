@@ -23,6 +23,9 @@ func (s *service) Append(ctx context.Context, request *datanodepb.AppendRequest)
 			return nil, datanode.ToGRPC(err)
 		}
 	}
+	if len(request.GetEntries()) > 0 || len(request.GetEntriesToStage()) > 0 {
+		s.pacer.ShareSync()
+	}
 	if request.GetRoute().GetStageToken() != 0 {
 		return &datanodepb.AppendResponse{}, datanode.ToGRPC(s.stage(ctx, request))
 	}
@@ -59,7 +62,9 @@ func (s *service) follow(ctx context.Context, request *datanodepb.AppendRequest)
 	resp.Ack.Incarnation = ack.GetIncarnation()
 	resp.Ack.SchemaVersion = ack.GetSchemaVersion()
 	resp.Ack.AcceptsPipelining = ack.GetAcceptsPipelining()
-	resp.Ack.StageToken = ack.GetStageToken()
+	if s.streamsWrites { // an offer needs the stream
+		resp.Ack.StageToken = ack.GetStageToken()
+	}
 	if err := r.completeAppend(request, resp); err != nil {
 		return nil, err
 	}

@@ -44,6 +44,8 @@ type service struct {
 	versionSlots *semaphore.Weighted
 	// pipelineBytes is the memory budget that the windows of all regions share.
 	pipelineBytes *semaphore.Weighted
+	// writeBytes is the memory of the unfinished writes.
+	writeBytes atomic.Int64
 	// opened is true once node is set.
 	opened atomic.Bool
 }

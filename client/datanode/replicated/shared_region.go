@@ -102,7 +102,7 @@ func (r *sharedRegion) resign(cause error) error {
 
 func (r *sharedRegion) write(ctx context.Context, request *datanodepb.WriteRequest) ([]byte, error) {
 	_, err := awaitWrite(ctx, request, func(w *queuedWrite) error {
-		r.queue.add(w) // commitWrites has all turns
+		r.queue.add(w)
 		signal(r.queued)
 		return nil
 	})

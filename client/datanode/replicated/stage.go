@@ -26,8 +26,8 @@ var errOfferIsOutdated = errors.New("the offered entries don't follow the log")
 // offer is the entries that a leader has sent to a follower before they were durable.
 type offer struct {
 	id uint64
-	// The entries follow the entry after, up to last.
-	after, last uint64
+	// The entries are of epoch, and follow the entry after, up to last.
+	epoch, after, last uint64
 }
 
 // sentOffers has a leader's unused offer to each node. It is safe for concurrent use.
@@ -50,7 +50,7 @@ func (s *sentOffers) take(node uint64, request *datanodepb.AppendRequest) uint64
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	o := s.byNode[node]
-	if o.after != request.GetPreviousSequence() || o.last != lastSequence(request) {
+	if o.epoch != request.GetRoute().GetLeaderEpoch() || o.after != request.GetPreviousSequence() || o.last != lastSequence(request) {
 		return 0
 	}
 	delete(s.byNode, node)
@@ -64,7 +64,7 @@ func (s *service) isWorthStaging(entries []*datanodepb.Entry) bool {
 
 // offer sends entries that the leader is about to write after previous. It doesn't wait.
 func (r *replica) offer(previous datanode.Position, entries []*datanodepb.Entry) {
-	o := offer{id: rand.Uint64() | 1, after: previous.Seq, last: previous.Seq + uint64(len(entries))}
+	o := offer{id: rand.Uint64() | 1, epoch: previous.Epoch, after: previous.Seq, last: previous.Seq + uint64(len(entries))}
 	for _, p := range r.s.node.Offer(r.info.Region, o.last) {
 		conn, err := r.s.peers.Get(conns.NodeFromPeer(p.Peer))
 		if err != nil {
@@ -116,13 +116,18 @@ func (r *replica) stageEntries(request *datanodepb.AppendRequest) error {
 	if r.LogEnd() != (datanode.Position{Epoch: request.GetPreviousEpoch(), Seq: request.GetPreviousSequence()}) {
 		return errOfferIsOutdated
 	}
+	if err := r.log.Stage(request.GetEntriesToStage()); err != nil {
+		return err
+	}
 	r.s.metrics.stagedGroups.Inc()
-	return r.log.Stage(request.GetEntriesToStage())
+	return nil
 }
 
 // Unstage implements datanode.Stager.
 func (r *replica) Unstage() error {
-	r.offered.Store(nil)
+	if !r.log.HasStaged() {
+		return nil // the installation of a snapshot may hold the lock for long
+	}
 	r.tailMu.Lock()
 	defer r.tailMu.Unlock()
 	return r.log.Unstage()
@@ -135,7 +140,7 @@ func (s *service) restoreEntries(ctx context.Context, request *datanodepb.Append
 	if err != nil {
 		return false
 	}
-	request.Entries = r.takeOffer(ctx, request.GetStageId(), offerTimeout).GetEntriesToStage()
+	request.Entries = r.takeOffer(ctx, request.GetStageId()).GetEntriesToStage()
 	return len(request.GetEntries()) > 0
 }
 
@@ -144,10 +149,19 @@ func (r *replica) keepOffer(request *datanodepb.AppendRequest) {
 	r.reorder.notify()
 }
 
+// expireOffer frees an offer that no request has named since the previous round of the upkeep.
+func (r *replica) expireOffer() {
+	request := r.offered.Load()
+	if request.GetStageId() == r.upkeep.seenOffer {
+		r.offered.CompareAndSwap(request, nil)
+	}
+	r.upkeep.seenOffer = request.GetStageId()
+}
+
 // takeOffer removes and returns the offer with the given id. It returns nil if that offer doesn't
 // arrive in time.
-func (r *replica) takeOffer(ctx context.Context, id uint64, timeout time.Duration) *datanodepb.AppendRequest {
-	timer := time.NewTimer(timeout)
+func (r *replica) takeOffer(ctx context.Context, id uint64) *datanodepb.AppendRequest {
+	timer := time.NewTimer(offerTimeout)
 	defer timer.Stop()
 	for {
 		changed := r.reorder.nextChange()

@@ -4,10 +4,14 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"google.golang.org/grpc"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/datanode"
@@ -15,11 +19,13 @@ import (
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
-// slowSync is the time of a sync in these tests.
-const slowSync = 10 * time.Millisecond
+// slowSync is the time of a sync in these tests, and slowestSync on a faulty disk.
+const slowSync, slowestSync = 10 * time.Millisecond, 500 * time.Millisecond
 
 // slowDisks makes each sync of a log take slowSync.
 type slowDisks struct {
+	// slowest is the node whose syncs take slowestSync.
+	slowest atomic.Uint64
 	// A sync of the node hanging lasts until resume is closed.
 	hanging atomic.Uint64
 	resume  chan struct{}
@@ -35,6 +41,9 @@ func (d *slowDisks) kind(*cluster) func(context.Context, Config) error {
 		p := memoryProgram(1<<20, func(datanode.ReplicaInfo) counters { return counters{} })
 		p.afterSync = func() {
 			time.Sleep(slowSync)
+			if metasrv.NodeID(d.slowest.Load()) == cfg.ID {
+				time.Sleep(slowestSync - slowSync)
+			}
 			if metasrv.NodeID(d.hanging.Load()) == cfg.ID {
 				<-d.resume
 			}
@@ -103,14 +112,81 @@ func TestDistantWriteWaitsForOneSync(t *testing.T) {
 	})
 }
 
-func TestStagedWriteSurvivesACrashOfAllNodes(t *testing.T) {
-	simulateSlowDisks(t, func(_ *testing.T, c *cluster, _ *slowDisks) {
+// The leader stays down, so only the staged records have the last write.
+func TestStagedWriteSurvivesACrashOfTheFollowers(t *testing.T) {
+	simulateSlowDisks(t, func(t *testing.T, c *cluster, _ *slowDisks) {
+		leader, followers := c.rolesOfFirstRegion()
 		c.must(c.writeKey("k"))
-		for _, n := range c.nodes {
+		c.kill(leader)
+		for _, n := range followers {
 			c.kill(n)
-		}
-		for _, n := range c.nodes {
 			c.start(n)
+		}
+		if got, err := c.Read(t.Context(), "t", "k", nil); string(got) != "4" {
+			t.Errorf("the count is %q (%v), want 4", got, err)
+		}
+	})
+}
+
+// The write that a follower's disk delays is the staged one.
+func TestFollowerWithSlowStagedWritesLeavesTheInSyncSet(t *testing.T) {
+	simulateSlowDisks(t, func(t *testing.T, c *cluster, disks *slowDisks) {
+		_, followers := c.rolesOfFirstRegion()
+		disks.slowest.Store(uint64(followers[0].id))
+		c.count(60, nil)
+		began := time.Now()
+		c.must(c.writeKey("k"))
+		if took := time.Since(began); took >= slowestSync {
+			t.Errorf("a write still waits %s for the slow follower", took)
+		}
+	})
+}
+
+func TestLeaderResignsIfItCanNotStoreAnOfferedWrite(t *testing.T) {
+	simulateSlowDisks(t, func(t *testing.T, c *cluster, _ *slowDisks) {
+		leader, _ := c.rolesOfFirstRegion()
+		epoch := c.leaderEpoch()
+		segments, err := filepath.Glob(filepath.Join(leader.dir, logDir, "*.wal"))
+		c.must(err)
+		newest := slices.Max(segments)
+		c.must(os.Rename(newest, newest+".away")) // the next sync fails
+		time.AfterFunc(slowSync/2, func() { c.must(os.Rename(newest+".away", newest)) })
+		if got := c.count(1, nil); got != "4" {
+			t.Errorf("the count is %s, want 4", got)
+		}
+		if c.leaderEpoch() == epoch {
+			t.Error("the retry has got the position of the failed write")
+		}
+		c.wantRollbackNotice(false)
+	})
+}
+
+// dropOffers is a stream that loses the offers in the messages that it receives.
+type dropOffers struct{ grpc.ServerStream }
+
+func (s dropOffers) RecvMsg(message any) error {
+	err := s.ServerStream.RecvMsg(message)
+	if calls, ok := message.(*datanodepb.Calls); ok {
+		calls.Calls = slices.DeleteFunc(calls.GetCalls(), func(c *datanodepb.Call) bool { return c.GetId() == 0 })
+	}
+	return err
+}
+
+func TestLeaderSendsTheEntriesOfALostOffer(t *testing.T) {
+	intercept := func(server any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
+		return handle(server, dropOffers{stream})
+	}
+	lossy := configured((&slowDisks{}).kind, func(cfg *Config) {
+		cfg.StreamWrites = true
+		cfg.ServerOptions = []grpc.ServerOption{grpc.ChainStreamInterceptor(intercept)}
+	})
+	simulateWith(t, lossy, 1, func(t *testing.T, c *cluster) {
+		c.awaitInSync()
+		c.count(3, nil)
+		began := time.Now()
+		c.must(c.writeKey("k"))
+		if took, want := time.Since(began), offerTimeout+2*slowSync; took != want {
+			t.Errorf("a write takes %s, want %s", took, want)
 		}
 		c.wantOnEachNode("4")
 	})
@@ -199,16 +275,23 @@ func TestFollowerRestartsWithAWriteThatItsLeaderHasLost(t *testing.T) {
 }
 
 func TestRequestWaitsForTheOfferThatItNames(t *testing.T) {
-	n := newLocalNode(t, countersProgram(1<<20))
-	r := n.replica(1)
-	offer := &datanodepb.AppendRequest{StageId: 7, EntriesToStage: []*datanodepb.Entry{{Epoch: 1}}}
-	var arrival sync.WaitGroup
-	arrival.Go(func() { r.keepOffer(offer) })
-	defer arrival.Wait()
-	if got := r.takeOffer(t.Context(), 7, time.Hour); got != offer {
-		t.Errorf("got the offer %v", got)
-	}
-	if got := r.takeOffer(t.Context(), 7, 0); got != nil {
-		t.Errorf("a used offer is still in memory: %v", got)
+	synctest.Test(t, func(t *testing.T) {
+		r := newLocalNode(t, countersProgram(1<<20)).replica(1)
+		offer := &datanodepb.AppendRequest{StageId: 7}
+		time.AfterFunc(offerTimeout/2, func() { r.keepOffer(offer) })
+		if got := r.takeOffer(t.Context(), 7); got != offer {
+			t.Errorf("got the offer %v", got)
+		}
+	})
+}
+
+func TestUnusedOfferExpires(t *testing.T) {
+	r := newLocalNode(t, countersProgram(1<<20)).replica(1)
+	r.keepOffer(&datanodepb.AppendRequest{StageId: 7})
+	for round, want := range []bool{true, false} {
+		r.runUpkeep(&sync.WaitGroup{})
+		if kept := r.offered.Load() != nil; kept != want {
+			t.Errorf("after round %d, the offer is kept: %t", round, kept)
+		}
 	}
 }

@@ -31,12 +31,15 @@ type upkeep struct {
 	// applyRounds counts from 1 while an engine applies a batch, and is 0 otherwise.
 	applyRounds  atomic.Int64
 	reportedHang bool
+	// seenOffer is the id of the offer that the replica had in the last round, or 0.
+	seenOffer uint64
 }
 
 // runUpkeep runs one round. What may wait runs in work.
 func (r *replica) runUpkeep(work *sync.WaitGroup) {
 	r.watchApply()
 	r.queue.endCanceled()
+	r.expireOffer()
 	r.history.Trim(r.log.Start().Seq, maxRefusals)
 	u := &r.upkeep
 	if r.wantsSnapshot() {

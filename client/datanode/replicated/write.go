@@ -23,7 +23,11 @@ const (
 	// maxWriteAge after it. That is shorter than writeids.Lifetime, so all of them find the first
 	// one's id.
 	maxClockLead, maxWriteAge = 10 * time.Second, 45 * time.Second
+	// maxNodeWriteBytes is the memory of the unfinished writes at which a node refuses further ones.
+	maxNodeWriteBytes = 256 << 20
 )
+
+var errTooManyWrites = metasrv.ErrNotReady.With("the datanode has too many unfinished writes")
 
 // leaderState is what a replica needs only as the region leader.
 type leaderState struct {
@@ -71,14 +75,18 @@ func (s *service) enqueue(w *queuedWrite) error {
 	}
 	s.recordKey(w.GetRoute(), w.GetKey())
 	w.size = sharedlog.EntrySize(&datanodepb.Entry{Key: w.GetKey(), Value: w.GetValue(), WriteId: w.GetWriteId()})
+	if s.writeBytes.Load() >= maxNodeWriteBytes && !r.queue.isEmpty() { // so stalled regions block no others
+		return errTooManyWrites
+	}
 	if err := s.node.AdmitWrite(w.GetRoute(), w.size); err != nil {
 		return err
 	}
-	w.running = &s.pacer.Writes
-	w.running.Add(1)
+	w.s = s
+	s.writeBytes.Add(w.memory())
 	if r.queue.add(w) {
 		s.groups.Go(r.runGroup)
 	}
+	s.pacer.AddWrite()
 	return nil
 }
 

@@ -3,13 +3,17 @@ package replicated
 import (
 	"context"
 	"errors"
+	"fmt"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"google.golang.org/grpc"
 
 	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
@@ -47,6 +51,40 @@ func TestQueueBehindAHangingGroupEndsCanceledWrites(t *testing.T) {
 	if got := len(r.queue.waiting); got != 1 {
 		t.Errorf("%d writes are waiting, want 1", got)
 	}
+}
+
+// The followers are silent, so the first group of the region doesn't end.
+func TestMemoryOfWaitingWritesIsLimited(t *testing.T) {
+	suite.Simulation(t)
+	simulateWith(t, withLogLimit(inMemory, 1<<30), 1, func(t *testing.T, c *cluster) {
+		const valueBytes, writes = 1 << 20, 150
+		c.count(1, nil)
+		leader, followers := c.rolesOfFirstRegion()
+		for _, f := range followers {
+			c.net.Hold(leader.ip, f.ip)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		value := make([]byte, valueBytes)
+		var refused atomic.Int64
+		var clients sync.WaitGroup
+		for i := range writes {
+			time.Sleep(time.Millisecond)
+			clients.Go(func() {
+				if _, err := c.Write(ctx, "t", fmt.Sprint(i), value); strings.Contains(fmt.Sprint(err), "too many unfinished writes") {
+					refused.Add(1)
+				}
+			})
+		}
+		clients.Wait()
+		if got, want := writes-refused.Load(), int64(maxNodeWriteBytes/(2*valueBytes)); got != want {
+			t.Errorf("the leader has queued %d writes, want %d", got, want)
+		}
+		for _, f := range followers {
+			c.net.Release(leader.ip, f.ip)
+		}
+		c.medianRoundTrips(4, 0, c.writeKey)
+	})
 }
 
 // repeatWrites is an interceptor that sends each write again while its first attempt is in flight.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"github.com/metasrv/metasrv/client/datanode"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
@@ -19,14 +18,21 @@ type queuedWrite struct {
 	done func(result []byte, err error)
 	// size is the size of its entry in bytes.
 	size int
-	// running counts the write until it is done. It may be nil.
-	running *atomic.Int64
+	// s counts the write until it is done. It is nil on shared storage.
+	s *service
+}
+
+// memory estimates the bytes that the write takes. Its request is kept encoded and decoded.
+func (w *queuedWrite) memory() int64 {
+	const fixedBytes = 1 << 10
+	return int64(2*w.size + fixedBytes)
 }
 
 // finish ends a write that has left its queue.
 func (w *queuedWrite) finish(result []byte, err error) {
-	if w.running != nil {
-		w.running.Add(-1)
+	if w.s != nil {
+		w.s.pacer.RemoveWrite()
+		w.s.writeBytes.Add(-w.memory())
 	}
 	w.done(result, err)
 }
@@ -75,6 +81,8 @@ func (q *writeQueue) endTurn() (gotTurn bool) {
 	q.hasTurn = len(q.waiting) > 0
 	return q.hasTurn
 }
+
+func (q *writeQueue) isEmpty() bool { return q.firstRoute() == nil }
 
 // firstRoute returns the route of the oldest write, or nil.
 func (q *writeQueue) firstRoute() *datanode.Route {

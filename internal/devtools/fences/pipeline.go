@@ -25,7 +25,7 @@ var pipelineChecks = []safetyCheck{
 	{
 		name:   "a leader that can't store an offered write resigns",
 		module: ".", file: leaderRules + "stage.go", pkg: "./" + leaderRules, test: "TestTranscripts",
-		original: "if end < l.offered {", mutated: "if false {",
+		original: "if w.LogEnd < l.offered {", mutated: "if false {",
 	},
 	{
 		name:   "a comparison ends the token for staged writes",
@@ -36,5 +36,10 @@ var pipelineChecks = []safetyCheck{
 		name:   "a new epoch removes the staged write",
 		module: ".", file: "client/datanode/storage_calls.go", pkg: "./client/datanode/replicated", test: "TestPowerCutOfALeaderNeedsNoOperator",
 		original: "if a.Epoch > state.Epoch {", mutated: "if false {",
+	},
+	{
+		name:   "a staged write that a manifest has passed is written again",
+		module: ".", file: "client/datanode/internal/sharedlog/stage.go", pkg: "./client/datanode/internal/sharedlog", test: "TestLossOfAnAppendedStagedEntryIsNoticed",
+		original: "if r.index < l.s.manifestIndex {", mutated: "if false {",
 	},
 }

@@ -120,6 +120,9 @@ func (f *Follower) BeginSend(now Now) (due bool) {
 	f.target = f.l.last
 	f.targetSchema = f.l.schemaVersion
 	f.verifies = f.l.verified && now.Lease.Valid
+	if !f.l.verified { // this request must not arrive after an offer
+		f.stageToken = 0
+	}
 	return true
 }
 

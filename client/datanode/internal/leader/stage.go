@@ -30,11 +30,11 @@ func (l *Leader) Offer(last uint64) (offers []Progress) {
 	return offers
 }
 
-// checkOfferWasStored ends the leadership if a log that ends at end lacks the last offer. The next
-// write would otherwise get the same positions.
-func (l *Leader) checkOfferWasStored(end uint64) {
-	if end < l.offered {
-		l.out.Resign = fmt.Errorf("region %s: the region leader could not store write %d, which it had sent to its followers", l.region, l.offered)
+// checkOfferWasStored ends the leadership if the log lacks the last offer after w. The next write
+// would otherwise get the same positions.
+func (l *Leader) checkOfferWasStored(w Write) {
+	if w.LogEnd < l.offered {
+		l.out.Resign = fmt.Errorf("region %s: the region leader could not store write %d, which its followers may have: %w", l.region, l.offered, w.Err)
 	}
 }
 

@@ -55,6 +55,8 @@ type Write struct {
 	// LogEnd is the last entry afterwards. Empty is true if the write has added no entry.
 	LogEnd uint64
 	Empty  bool
+	// Err is why the write has failed, or nil.
+	Err error
 	// Took is how long the leader has needed for it.
 	Took time.Duration
 }
@@ -63,7 +65,7 @@ type Write struct {
 // the write is acknowledged.
 func (l *Leader) Append(w Write) *Request {
 	r := &Request{steps: afterAppend, index: w.LogEnd, grace: min(slowdownFactor*w.Took, maxGracePeriod)}
-	l.checkOfferWasStored(w.LogEnd)
+	l.checkOfferWasStored(w)
 	if w.LogEnd > l.last {
 		l.last = w.LogEnd
 		if l.committed >= l.slowWrite || r.grace > l.gracePeriod {

@@ -86,6 +86,7 @@ func (s *Store) takeManifest() *datanodepb.LogManifest {
 		return nil
 	}
 	s.changed = false
+	s.manifestIndex = s.nextIndex
 	manifest := &datanodepb.LogManifest{NextIndex: s.nextIndex, Serial: s.serial, Closed: s.closed}
 	for id, l := range s.logs {
 		manifest.Logs = append(manifest.Logs, &datanodepb.LogManifest_Log{

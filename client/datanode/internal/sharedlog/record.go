@@ -49,6 +49,8 @@ type record struct {
 	entries []*datanodepb.Entry
 	data    []byte
 	at      location
+	// index is its index in the segments, once it is stored.
+	index uint64
 }
 
 // splitIntoRecords returns at least one record, without serial numbers and data.

@@ -152,6 +152,7 @@ func (w *segmentWriter) append(firstIndex uint64, records []*record) error {
 	}
 	err := w.frames.Append(entries)
 	for i := 0; err == nil && i < len(records); i++ {
+		records[i].index = entries[i].Index
 		records[i].at, err = w.file.locate(w.frames, entries[i])
 	}
 	if err != nil {

@@ -26,12 +26,16 @@ func (l *Log) Stage(entries []*datanodepb.Entry) error {
 	}})
 }
 
+// HasStaged reports whether the disk may have staged entries.
+func (l *Log) HasStaged() bool {
+	l.s.mu.Lock()
+	defer l.s.mu.Unlock()
+	return l.staged != nil
+}
+
 // Unstage durably removes the entries of Stage, unless they have been added or replaced.
 func (l *Log) Unstage() error {
-	l.s.mu.Lock()
-	staged := l.staged
-	l.s.mu.Unlock()
-	if staged == nil {
+	if !l.HasStaged() {
 		return nil
 	}
 	return l.Reset(l.End())
@@ -45,6 +49,10 @@ func (l *Log) addStaged(previous datanode.Position, entries []*datanodepb.Entry)
 	r := l.staged
 	// An older segment may be about to be deleted, because a staged record doesn't count as in use.
 	if r == nil || r.at.segment != l.s.newest || l.removed || l.s.closed {
+		return false
+	}
+	// A start would not miss a damaged record that a manifest has passed without naming it.
+	if r.index < l.s.manifestIndex {
 		return false
 	}
 	if r.previous != previous || previous != l.End() || !slices.EqualFunc(r.entries, entries, haveSameChecksum) {

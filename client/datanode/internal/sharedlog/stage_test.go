@@ -39,6 +39,37 @@ func TestAppendOfStagedEntriesWritesNothing(t *testing.T) {
 	f.wantIntact()
 }
 
+// The manifest has the end of the log before the staged entry.
+func TestLossOfAnAppendedStagedEntryIsNoticed(t *testing.T) {
+	f, staged := newStagedFixture(t)
+	l := f.Get(idOf(0))
+	at := l.staged.at
+	f.must(f.append(idOf(1), 0, 1))
+	f.must(f.saveManifest())
+	f.must(l.Append(l.End(), staged))
+	f.expect(staged)
+	_, err := f.segments[at.segment].WriteAt([]byte("damage"), int64(at.offset))
+	f.must(err)
+	f.crash()
+	f.countDamaged() // it fails for a log that has lost an entry unnoticed
+}
+
+func TestUnstageAfterAFailedStage(t *testing.T) {
+	f := newFixture(t, 1)
+	f.must(f.append(idOf(0), 0, 1))
+	l := f.Get(idOf(0))
+	f.must(f.writer.file.Close())
+	if l.Stage([]*datanodepb.Entry{{Epoch: f.epoch}}) == nil {
+		t.Fatal("a write to a closed file has succeeded")
+	}
+	if !l.HasStaged() {
+		t.Error("the log rules out that the failed write has reached the disk")
+	}
+	f.must(l.Unstage())
+	f.crash()
+	f.wantIntact()
+}
+
 func TestOpenAddsStagedEntries(t *testing.T) {
 	f, staged := newStagedFixture(t)
 	f.crash()

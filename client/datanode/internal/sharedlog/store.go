@@ -56,8 +56,10 @@ type Store struct {
 	newest uint32
 	// nextIndex is the index of the next record in the segments. serial is the last serial number.
 	nextIndex, serial uint64
-	queue             []*write
-	writing, closed   bool
+	// manifestIndex is the nextIndex of the last manifest.
+	manifestIndex   uint64
+	queue           []*write
+	writing, closed bool
 	// overlapped is true if writes have overlapped, in the last batch or since.
 	overlapped bool
 	// changed is true if the manifest is outdated.

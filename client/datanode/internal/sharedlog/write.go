@@ -67,6 +67,7 @@ func (l *Log) write(records []record, options writeOptions) error {
 		case l.removed:
 		case options.stage:
 			l.staged = &records[i]
+			l.staged.data = nil
 		default:
 			l.add(&records[i])
 		}
