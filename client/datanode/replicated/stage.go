@@ -15,6 +15,8 @@ import (
 const (
 	// minSyncToStage is the shortest sync that is worth a further message to each follower.
 	minSyncToStage = 500 * time.Microsecond
+	// minPacedWritesToStage is the smallest group that is worth it while the processor is busy.
+	minPacedWritesToStage = 4
 	// maxStagedBytes limits the entries of an offer, so that it fits into the stream of calls.
 	maxStagedBytes = 24 << 10
 	// offerTimeout is how long a request waits for an offer that it has overtaken.
@@ -59,6 +61,9 @@ func (s *sentOffers) take(node uint64, request *datanodepb.AppendRequest) uint64
 
 // isWorthStaging reports whether a leader should offer entries to its followers.
 func (s *service) isWorthStaging(entries []*datanodepb.Entry) bool {
+	if len(entries) < minPacedWritesToStage && s.pacer.IsPacing() {
+		return false
+	}
 	return s.storage.logs.SyncTime() >= minSyncToStage && sizeOf(entries) <= maxStagedBytes
 }
 

@@ -81,6 +81,13 @@ func (p *Pacer) endPause() {
 	}
 }
 
+// IsPacing reports whether writes begin in rounds at the moment.
+func (p *Pacer) IsPacing() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.next != nil
+}
+
 // Join waits for the next round, which the caller must leave. It returns nil without pacing.
 func (p *Pacer) Join() *Round {
 	r := p.join()
