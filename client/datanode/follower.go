@@ -113,7 +113,7 @@ func (f *Follower) run() {
 		var due, again bool
 		var retry <-chan time.Time
 		wake := f.wake
-		l.step(func() { due = f.core.BeginSend(l.now()) })
+		l.step(func() { due = f.core.NeedsSend() && f.core.BeginSend(l.now()) }) // reading the lease is a system call
 		if due {
 			began := time.Now()
 			response := f.response(f.catchUp())

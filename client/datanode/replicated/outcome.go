@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -123,6 +124,9 @@ func (r *replica) publishState(f *outcomeChecker, blocked *blockage) {
 		}
 	}
 	if f.leads {
+		if r.s.pacer.IsPacing() {
+			runtime.Gosched() // the groups of a round can share the write
+		}
 		r.s.storage.journal.Write()
 	}
 	raise(&r.unconfirmed, f.unconfirmed)

@@ -217,7 +217,7 @@ func TestPowerCutOfALeaderNeedsNoOperator(t *testing.T) {
 				epoch := c.leaderEpoch()
 				c.cutPowerDuringAWrite(disks, leader)
 				recovery(c, leader, followers)
-				time.Sleep(70 * time.Second) // a leader that has resigned is not elected for a minute
+				time.Sleep(70 * time.Second) // metasrv avoids a leader that has resigned for some time
 				c.awaitRepaired()
 				if c.leaderEpoch() == epoch {
 					t.Error("the next write gets the position of the lost one")

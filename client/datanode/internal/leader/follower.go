@@ -106,14 +106,18 @@ func (f *Follower) probe() uint64 {
 	return f.probesWanted
 }
 
-// BeginSend reports whether the follower needs an exclusive request. If so, Leader.Receive must
-// follow.
-func (f *Follower) BeginSend(now Now) (due bool) {
+// NeedsSend reports whether the follower needs an exclusive request.
+func (f *Follower) NeedsSend() bool {
 	// The request could verify a restarted follower that lacks the entries of an Ack in flight.
 	if f.pipeline.open || f.pipeline.inFlight > 0 {
 		return false
 	}
-	if f.idle() && f.probesSent == f.probesWanted {
+	return !f.idle() || f.probesSent != f.probesWanted
+}
+
+// BeginSend returns NeedsSend. If that is true, Leader.Receive must follow.
+func (f *Follower) BeginSend(now Now) (due bool) {
+	if !f.NeedsSend() {
 		return false
 	}
 	f.probesSent = f.probesWanted
