@@ -32,8 +32,8 @@ func (s *folderStore[R]) unstage(region metasrv.RegionID) error {
 }
 
 // Offer returns the followers that may stage the next entries of a region, up to the entry last.
-// Call it only in the callback of Write, right before these entries are written. If they are then not
-// stored, the replica stops leading.
+// Call it only in the callback of Write, right before these entries are written. If they are then
+// not stored, the replica stops leading.
 func (n *Node[R]) Offer(region metasrv.RegionID, last uint64) (offers []Progress) {
 	l := n.manager.region(region).writing
 	l.step(func() {

@@ -23,7 +23,7 @@ const (
 	// maxWriteAge after it. That is shorter than writeids.Lifetime, so all of them find the first
 	// one's id.
 	maxClockLead, maxWriteAge = 10 * time.Second, 45 * time.Second
-	// maxNodeWriteBytes is the memory of the unfinished writes at which a node refuses further ones.
+	// maxNodeWriteBytes is the memory of the unfinished writes at which a node refuses more.
 	maxNodeWriteBytes = 256 << 20
 )
 

@@ -68,8 +68,8 @@ type simulation struct {
 	calm                bool
 	// distant is true if the followers are far enough for pipelining.
 	distant bool
-	// offers is the percentage of the writes that leaders offer, and offerLoss of the offered writes
-	// that they lose.
+	// offers is the percentage of the writes that leaders offer. They lose offerLoss percent of
+	// those.
 	offers, offerLoss int
 	// anySetBack is true once a disk has gone back to an image.
 	anySetBack bool
