@@ -161,10 +161,10 @@ func (t *Tracker) WithheldRegions(node metasrv.NodeID, now time.Time) (withheld 
 
 // BlockingLeases returns the unexpired leases that delay a region leader change, at most one per
 // node, sorted by node. A silent node's lease is always included. A live node's lease is included
-// only if the remaining delay exceeds DownAfter.
+// only if the whole delay exceeds DownAfter, and then until it expires.
 func (t *Tracker) BlockingLeases(now time.Time) []LeaseWait {
 	var waits []LeaseWait
-	soon := now.Add(t.cfg.Get().DownAfter)
+	short := t.cfg.Get().DownAfter
 	for id, ns := range t.nodes.All {
 		ns.Lock()
 		w := LeaseWait{Node: id, Silent: !ns.Frontend && t.liveness.IsSilent(&ns.Arrivals, now)}
@@ -172,7 +172,7 @@ func (t *Tracker) BlockingLeases(now time.Time) []LeaseWait {
 			w.Until = ns.Leases.Expiry()
 		}
 		for region := range ns.Leases.WithheldRegions() {
-			if until, _ := ns.Leases.WithheldUntil(region); until.After(soon) && until.After(w.Until) {
+			if until, _ := ns.Leases.WithheldUntil(region); ns.Leases.WithheldFor(region) > short && until.After(w.Until) {
 				w.Until = until
 			}
 		}

@@ -153,6 +153,26 @@ func TestGrantRestsOnBarrier(t *testing.T) {
 	})
 }
 
+// Status must not call the cluster healthy in the last seconds of a long wait.
+func TestLongWaitForALeaseIsListedUntilItEnds(t *testing.T) {
+	for wait, want := range map[time.Duration]int{DefaultConfig().DownAfter: 0, 30 * time.Minute: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			c, _ := clusterWithLease(t)
+			end := time.Now().Add(wait)
+			ns := c.tracker.nodes.Get(1)
+			ns.Lock()
+			ns.Leases.Withhold(regionA, time.Now(), end, false, 0)
+			ns.Unlock()
+			if got := c.tracker.BlockingLeases(end.Add(-time.Second)); len(got) != want {
+				t.Errorf("a second before the end of a wait of %s, the list is %v", wait, got)
+			}
+			if got := c.tracker.BlockingLeases(end); len(got) != 0 {
+				t.Errorf("after a wait of %s, the list is %v", wait, got)
+			}
+		})
+	}
+}
+
 // Rule 17: from WithholdLease until ResumeRegionLease, a region gets no lease.
 func TestWithhold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -14,6 +14,8 @@ type withheldRegion struct {
 	refs int
 	// until is the expiry of the last lease that covers the region.
 	until time.Time
+	// since is when the withholding began.
+	since time.Time
 	// stopping is true if the node was stopping, on its current stream, when the withholding began.
 	// Such a node gives the region up when it takes a lease for a request after sequence.
 	stopping bool
@@ -23,14 +25,15 @@ type withheldRegion struct {
 // Withhold excludes region from future leases, and returns the expiry of its last lease. Only the
 // first of nested calls uses the other arguments. until is that expiry, and stopping is true if the
 // node has announced a stop. sequence is then its last request.
-func (n *Node) Withhold(region metasrv.RegionID, until time.Time, stopping bool, sequence uint64) time.Time {
+func (n *Node) Withhold(region metasrv.RegionID, now, until time.Time, stopping bool, sequence uint64) time.Time {
 	if n.withheld == nil {
 		n.withheld = make(map[metasrv.RegionID]withheldRegion)
 	}
 	w := n.withheld[region]
-	if w.refs++; w.refs == 1 {
-		w.until, w.stopping, w.sequence = until, stopping, sequence
+	if w.refs == 0 {
+		w = withheldRegion{until: until, since: now, stopping: stopping, sequence: sequence}
 	}
+	w.refs++
 	n.withheld[region] = w
 	return w.until
 }
@@ -50,6 +53,12 @@ func (n *Node) Resume(region metasrv.RegionID) {
 func (n *Node) WithheldUntil(region metasrv.RegionID) (time.Time, bool) {
 	w, withheld := n.withheld[region]
 	return w.until, withheld
+}
+
+// WithheldFor returns how long a withheld region waits for its last lease, from start to end.
+func (n *Node) WithheldFor(region metasrv.RegionID) time.Duration {
+	w := n.withheld[region]
+	return w.until.Sub(w.since)
 }
 
 // WithheldRegions iterates over the withheld regions.

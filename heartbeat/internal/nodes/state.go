@@ -64,9 +64,9 @@ func (ns *State) WithholdLease(region metasrv.RegionID) time.Time {
 		until = ns.Comparison.LeasedUntil(region)
 	}
 	if ns.stream == nil || ns.StoppingSince.IsZero() {
-		return ns.Leases.Withhold(region, until, false, 0)
+		return ns.Leases.Withhold(region, time.Now(), until, false, 0)
 	}
-	return ns.Leases.Withhold(region, until, true, ns.stream.sequence)
+	return ns.Leases.Withhold(region, time.Now(), until, true, ns.stream.sequence)
 }
 
 // checkStreamIsCurrent returns ErrStreamReplaced or ErrStaleIncarnation unless s is the node's
