@@ -14,7 +14,7 @@ import (
 type writeGroup struct {
 	r     *replica
 	route *datanode.Route
-	// round is nil without pacing.
+	// round is nil without pacing, and once the group is in the pipeline.
 	round *pacer.Round
 	// admitted is true once the group has taken writes from the queue. Those in early need a
 	// higher data version.
@@ -88,6 +88,8 @@ func (g *writeGroup) store(log logWriter) error {
 	}
 	if interval := r.s.node.BatchInterval(r.info.Region); interval > 0 {
 		r.window.add(previous, r.LogEnd(), entries)
+		g.round.Leave() // the pacer's pause must not add to the interval
+		g.round = nil
 		g.nextTurn = time.AfterFunc(interval-time.Since(now), g.endTurn)
 	}
 	return nil
