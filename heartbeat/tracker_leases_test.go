@@ -159,7 +159,7 @@ func TestLongWaitForALeaseIsListedUntilItEnds(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c, _ := clusterWithLease(t)
 			end := time.Now().Add(wait)
-			ns := c.tracker.nodes.Get(1)
+			ns := c.tracker.nodes.GetOrAdd(1)
 			ns.Lock()
 			ns.Leases.Withhold(regionA, time.Now(), end, false, 0)
 			ns.Unlock()
