@@ -71,10 +71,8 @@ func (f *fault) restoreBackup() {
 	f.mu.Unlock()
 	version := f.quorum.View().ClusterVersion()
 	f.restore(backup, f.upTo(10*time.Second))
-	// A backup or an empty state may have an earlier version, which the newest members raise.
-	if version == machine.EntryVersion {
-		f.raiseVersion()
-	}
+	// A backup or an empty state may have an earlier version, which the members raise again.
+	f.raiseVersion(version)
 	<-f.leading
 	f.noteLease()
 	if f.awaitEnd() {

@@ -110,7 +110,7 @@ func TestDataVersionWaitsForTheClusterVersion(t *testing.T) {
 		if _, err := c.createTable(clienttest.HashTable("early", 1, 1)); !errors.Is(err, metasrv.ErrTooFewDatanodes) {
 			t.Errorf("a table on a datanode whose record lacks its versions: %v", err)
 		}
-		(&fault{cluster: c.cluster}).raiseVersion()
+		(&fault{cluster: c.cluster}).raiseVersion(machine.EntryVersion)
 		c.wantDataVersion(3)
 		c.table("t", 1, 1)
 	}) {
@@ -238,7 +238,7 @@ func TestDataVersionOfASharedStoreAfterARebuild(t *testing.T) {
 		c.restartSharedWith(n, program{versions: kit.DataVersions{Lowest: 2, Highest: 3}})
 		c.restore(machine.NewEmptyView(memory.ClusterID), time.Second)
 		c.awaitMetasrv()
-		(&fault{cluster: c.cluster}).raiseVersion()
+		(&fault{cluster: c.cluster}).raiseVersion(machine.EntryVersion)
 		time.Sleep(3 * lease)
 		c.awaitSharedWrites()
 		c.wantDataVersion(1)

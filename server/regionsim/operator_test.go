@@ -172,20 +172,20 @@ func (f *fault) rule() {
 func (f *fault) upgrade() {
 	f.leading <- struct{}{}
 	defer func() { <-f.leading }()
-	f.raiseVersion()
+	f.raiseVersion(machine.EntryVersion)
 }
 
-// raiseVersion raises the cluster version to the newest one. The caller holds f.leading.
-func (f *fault) raiseVersion() {
+// raiseVersion raises the cluster version, if it is below to. The caller holds f.leading.
+func (f *fault) raiseVersion(to uint32) {
 	from := f.quorum.View().ClusterVersion()
-	if from == machine.EntryVersion {
+	if from >= to {
 		return
 	}
-	f.note("the cluster goes from version %d to %d", from, machine.EntryVersion)
+	f.note("the cluster goes from version %d to %d", from, to)
 	leader, _ := f.leader()
 	for _, p := range []state.Proposal{
 		{Kind: storagepb.CommandKind_COMMAND_KIND_REMOVE_MEMBER, Payload: &storagepb.RemoveMember{Id: "memory"}},
-		{Kind: storagepb.CommandKind_COMMAND_KIND_SET_CLUSTER_VERSION, Payload: &storagepb.SetClusterVersion{From: from, Version: machine.EntryVersion}},
+		{Kind: storagepb.CommandKind_COMMAND_KIND_SET_CLUSTER_VERSION, Payload: &storagepb.SetClusterVersion{From: from, Version: to}},
 	} {
 		if _, err := leader.Propose(f.ctx, p); err != nil {
 			panic(err)
