@@ -91,9 +91,9 @@ func (e *engine) Close() error {
 // KeysAreIndependent allows splits and merges.
 func (*engine) KeysAreIndependent() {}
 
-// size returns the bytes of a keyspace in the files, or 0 after an error.
-func (e *engine) size(k keyspace) uint64 {
-	size, _ := e.db.EstimateDiskUsage(k.position(), k.end())
+// size returns the bytes of a range in the files, or 0 after an error.
+func (e *engine) size(start, end []byte) uint64 {
+	size, _ := e.db.EstimateDiskUsage(start, end)
 	return size
 }
 

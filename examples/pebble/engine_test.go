@@ -50,14 +50,19 @@ func (s *store) machine(name string) replicated.DiskMachine {
 	return m
 }
 
-// write gives some keys random values of a size, and syncs. The size 0 deletes them.
+// write is apply with a sync.
 func (s *store) write(m replicated.DiskMachine, keys, size int) {
+	s.apply(m, keys, size)
+	must(s.t, s.Sync())
+}
+
+// apply gives some keys random values of a size. The size 0 deletes them.
+func (s *store) apply(m replicated.DiskMachine, keys, size int) {
 	for i := range keys {
 		value := make([]byte, size)
 		rand.Read(value[min(1, size):])
 		must(s.t, m.Apply(replicated.Batch{Position: datanode.Position{Epoch: 1, Seq: 1}, Writes: []replicated.Write{{Key: fmt.Sprint(i), Value: value}}}))
 	}
-	must(s.t, s.Sync())
 }
 
 func (s *store) files(pattern string) []string {
@@ -120,7 +125,42 @@ func TestGarbageGivesItsSpaceBack(t *testing.T) {
 	}
 }
 
-// The dropped machine has a file of its own, and shares another one.
+// Small machines share their files, so a compaction of one rewrites the rows of many.
+func TestSmallMachinesAreCompactedTogether(t *testing.T) {
+	const machines, keys, valueSize = 300, 20, 1000
+	overwrite := func(s *store, name string, keys int) { s.apply(s.machine(name), keys, valueSize) }
+	for name, c := range map[string]struct {
+		change func(s *store, name string)
+		// rewrites is how often compactions may write all rows, and left is the share that remains.
+		rewrites, left float64
+	}{
+		"few overwrites":  {func(s *store, name string) { overwrite(s, name, 2) }, 0, 1.2},
+		"many overwrites": {func(s *store, name string) { overwrite(s, name, keys) }, 3, 1.2},
+		"drops":           {func(s *store, name string) { must(s.t, s.Drop(name)) }, 1, 0.01},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newStore(t)
+				forEach := func(use func(*store, string)) {
+					for i := range machines {
+						use(s, fmt.Sprintf("%03d", i))
+					}
+					must(t, s.Sync())
+				}
+				forEach(func(s *store, name string) { overwrite(s, name, keys) })
+				time.Sleep(time.Second)
+				forEach(c.change)
+				time.Sleep(2 * maxDelay)
+				const rowBytes = machines * keys * valueSize
+				if written := s.db.Metrics().Total().TableBytesCompacted; float64(written) > c.rewrites*rowBytes {
+					t.Errorf("compactions have written %d bytes for %d bytes of rows", written, rowBytes)
+				}
+				s.wantAtMost(s.machine("000"), int64(c.left*rowBytes))
+			})
+		})
+	}
+}
+
 // The keys rise, so that no two files of level 0 overlap.
 func TestLevelZeroStaysSmallOnASmallDisk(t *testing.T) {
 	const diskBytes = 200 << 20
@@ -138,6 +178,7 @@ func TestLevelZeroStaysSmallOnASmallDisk(t *testing.T) {
 	})
 }
 
+// The dropped machine has a file of its own, and shares another one.
 func TestDropGivesTheSpaceBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStore(t)

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
-	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -16,9 +15,9 @@ import (
 )
 
 const (
-	// A keyspace is due for a compaction if more than 1/garbageDivisor of it is garbage.
+	// A span is due for a compaction if more than 1/garbageDivisor of it is garbage.
 	garbageDivisor = 4
-	// Due keyspaces wait until they have urgentBytes of garbage together, or for maxDelay.
+	// The spans are checked once their garbage has grown by urgentBytes, or after maxDelay.
 	urgentBytes = 16 << 20
 	maxDelay    = 15 * time.Second
 	// The pauses after failed compactions grow to maxRetryPause.
@@ -73,42 +72,87 @@ func (g *garbage) estimate(from pebble.Reader, key []byte, isDelete bool) uint64
 	return weight * uint64(len(key)+len(old))
 }
 
-// due returns the garbage of each keyspace that is due, and the sum. A dropped keyspace is urgent,
-// and is returned once.
-func (g *garbage) due(size func(keyspace) uint64) (due map[keyspace]*atomic.Uint64, total uint64) {
+// total returns the garbage of all keyspaces. Each dropped keyspace counts as urgentBytes.
+func (g *garbage) total() uint64 {
 	g.mu.Lock()
-	due = maps.Clone(g.counters)
-	dropped := g.dropped
-	g.dropped = nil
-	g.mu.Unlock()
-	for k, counter := range due {
-		if count := counter.Load(); count > 0 && count > size(k)/garbageDivisor {
-			total += count
-		} else {
-			delete(due, k)
-		}
+	defer g.mu.Unlock()
+	total := uint64(len(g.dropped)) * urgentBytes
+	for _, counter := range g.counters {
+		total += counter.Load()
 	}
-	for _, k := range dropped {
-		due[k] = &atomic.Uint64{}
-		total += urgentBytes
-	}
-	return due, total
+	return total
 }
 
-// reclaimSpace compacts the keyspaces with much garbage, until ctx is done.
+// share is the garbage that a keyspace had at some time. A dropped keyspace has no counter.
+type share struct {
+	keyspace
+	counter *atomic.Uint64
+	bytes   uint64
+}
+
+// takeShares returns the garbage of all keyspaces, in their order. It returns a dropped one once.
+func (g *garbage) takeShares() (shares []share) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for k, counter := range g.counters {
+		shares = append(shares, share{k, counter, counter.Load()})
+	}
+	for _, k := range g.dropped {
+		shares = append(shares, share{keyspace: k})
+	}
+	g.dropped = nil
+	slices.SortFunc(shares, func(a, b share) int { return cmp.Compare(a.keyspace, b.keyspace) })
+	return shares
+}
+
+// span has one large keyspace, or adjacent small ones. Those share their files, so a compaction of
+// one would rewrite them all. The sample of one small keyspace would also say little.
+type span []share
+
+func (s span) start() []byte { return s[0].position() }
+func (s span) end() []byte   { return s[len(s)-1].end() }
+
+// dueSpans returns the spans that need a compaction.
+func (e *engine) dueSpans() (due []span) {
+	for rest := span(e.garbage.takeShares()); len(rest) > 0; {
+		length := 1
+		for length < len(rest) && e.size(rest.start(), rest[length].end()) <= pieceBytes {
+			length++
+		}
+		if e.isDue(rest[:length]) {
+			due = append(due, rest[:length])
+		}
+		rest = rest[length:]
+	}
+	return due
+}
+
+func (e *engine) isDue(s span) bool {
+	total := uint64(0)
+	for _, share := range s {
+		if share.counter == nil {
+			return true
+		}
+		total += share.bytes
+	}
+	return total > 0 && total > e.size(s.start(), s.end())/garbageDivisor
+}
+
+// reclaimSpace compacts the spans with much garbage, until ctx is done.
 func (e *engine) reclaimSpace(ctx context.Context) {
-	compactedAt := time.Now()
+	checkedAt := time.Now()
 	retryPause := maxDelay
+	tolerated := uint64(0) // the garbage that the last check has left
 	for pause(ctx, time.Second) {
 		e.garbage.puts.Store(0)
 		e.garbage.deletes.Store(0)
-		due, total := e.garbage.due(e.size)
-		if total == 0 || total < urgentBytes && time.Since(compactedAt) < maxDelay {
+		total := e.garbage.total()
+		if total == 0 || total < tolerated+urgentBytes && time.Since(checkedAt) < maxDelay {
 			continue
 		}
 		var err error
-		for _, k := range slices.Sorted(maps.Keys(due)) {
-			err = cmp.Or(err, e.compact(ctx, k, due[k]))
+		for _, s := range e.dueSpans() {
+			err = cmp.Or(err, e.compact(ctx, s))
 		}
 		if err == nil {
 			retryPause = maxDelay
@@ -117,14 +161,14 @@ func (e *engine) reclaimSpace(ctx context.Context) {
 			pause(ctx, retryPause)
 			retryPause = min(4*retryPause, maxRetryPause)
 		}
-		compactedAt = time.Now()
+		checkedAt = time.Now()
+		tolerated = min(total, e.garbage.total())
 	}
 }
 
-// compact compacts a keyspace in pieces, and lowers its counter. It pauses for half of the time.
-func (e *engine) compact(ctx context.Context, k keyspace, counter *atomic.Uint64) error {
-	freed := counter.Load()
-	bounds, err := e.pieces(k)
+// compact compacts a span in pieces, and lowers its counters. It pauses for half of the time.
+func (e *engine) compact(ctx context.Context, s span) error {
+	bounds, err := e.pieces(s)
 	for i := 1; i < len(bounds) && err == nil; i++ {
 		began := time.Now()
 		err = e.db.Compact(ctx, bounds[i-1], bounds[i], false)
@@ -133,14 +177,18 @@ func (e *engine) compact(ctx context.Context, k keyspace, counter *atomic.Uint64
 	if e.checkRead(err) != nil && e.Damage() == nil {
 		return err
 	}
-	counter.Add(-freed) // after damage, another attempt would fail too
+	for _, share := range s { // after damage, another attempt would fail too
+		if share.counter != nil {
+			share.counter.Add(-share.bytes)
+		}
+	}
 	return nil
 }
 
-// pieces returns the bounds that divide a keyspace, by the files of the lowest level.
-func (e *engine) pieces(k keyspace) (bounds [][]byte, err error) {
-	files, err := e.bottomFiles(k)
-	bounds = [][]byte{k.position()}
+// pieces returns the bounds that divide a span, by the files of the lowest level.
+func (e *engine) pieces(s span) (bounds [][]byte, err error) {
+	files, err := e.bottomFiles(s.start(), s.end())
+	bounds = [][]byte{s.start()}
 	size := uint64(0)
 	for _, file := range files {
 		if size >= pieceBytes {
@@ -149,13 +197,13 @@ func (e *engine) pieces(k keyspace) (bounds [][]byte, err error) {
 		}
 		size += file.Size
 	}
-	return append(bounds, k.end()), err
+	return append(bounds, s.end()), err
 }
 
 // deleteOwnFiles deletes the files of the lowest level that have only keys of k. Unlike a
 // compaction, it needs no space, and doesn't wait for the snapshots of other machines.
 func (e *engine) deleteOwnFiles(k keyspace) error {
-	files, err := e.bottomFiles(k)
+	files, err := e.bottomFiles(k.position(), k.end())
 	files = slices.DeleteFunc(files, func(file pebble.SSTableInfo) bool {
 		return bytes.Compare(file.Smallest.UserKey, k.position()) < 0 || bytes.Compare(file.Largest.UserKey, k.end()) >= 0
 	})
@@ -166,9 +214,9 @@ func (e *engine) deleteOwnFiles(k keyspace) error {
 	return e.db.Excise(context.Background(), pebble.KeyRange{Start: files[0].Smallest.UserKey, End: end})
 }
 
-// bottomFiles returns the sorted files of the lowest level whose ranges overlap k.
-func (e *engine) bottomFiles(k keyspace) ([]pebble.SSTableInfo, error) {
-	levels, err := e.db.SSTables(pebble.WithKeyRangeFilter(k.position(), k.end()))
+// bottomFiles returns the sorted files of the lowest level that overlap a range.
+func (e *engine) bottomFiles(start, end []byte) ([]pebble.SSTableInfo, error) {
+	levels, err := e.db.SSTables(pebble.WithKeyRangeFilter(start, end))
 	if err != nil {
 		return nil, err
 	}

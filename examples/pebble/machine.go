@@ -85,4 +85,4 @@ func (m machine) Query(read replicated.Read) ([]byte, error) {
 	return m.get(m.engine.db, m.row(read.Key))
 }
 
-func (m machine) Size() uint64 { return m.engine.size(m.keyspace) }
+func (m machine) Size() uint64 { return m.engine.size(m.position(), m.end()) }
