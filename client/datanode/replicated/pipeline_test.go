@@ -176,6 +176,7 @@ func (c *cluster) countOnce(key string, n int) error {
 }
 
 func TestPipelinedWritesAreAppliedOnce(t *testing.T) {
+	const staging = "slow syncs"
 	restart := func(c *cluster, n *node, absence time.Duration) {
 		c.kill(n)
 		time.Sleep(absence)
@@ -213,14 +214,22 @@ func TestPipelinedWritesAreAppliedOnce(t *testing.T) {
 			c.endQuarantine()
 		},
 	} {
-		for kindName, k := range map[string]kind{"memory": withLogLimit(inMemory, 1<<30), "engine with a tiny log": onDisk} {
+		for kindName, k := range map[string]kind{
+			"memory": withLogLimit(inMemory, 1<<30), "engine with a tiny log": onDisk, staging: (&slowDisks{}).kind,
+		} {
 			t.Run(name+"/"+kindName, func(t *testing.T) {
 				if name != "failover" {
 					suite.Simulation(t)
 				}
 				simulateDistance(t, k, 1, func(t *testing.T, c *cluster) {
 					leader, followers := c.rolesOfFirstRegion()
-					c.underPipelinedLoad(func() { event(c, leader, followers[0]) })
+					c.underPipelinedLoad(func() {
+						staged := c.sum("staged_groups_total")
+						if kindName == staging && staged == 0 {
+							t.Error("no write was staged")
+						}
+						event(c, leader, followers[0])
+					})
 					c.awaitRepaired()
 					c.wantRollbackNotice(false)
 					if damaged := c.sum("damaged_replicas_total"); damaged != 0 {
