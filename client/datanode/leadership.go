@@ -67,7 +67,8 @@ func (l *leadership) step(event func()) {
 		g.stopLeading(l.epoch + 1)
 	}
 	if out.Resign != nil {
-		cfg.Logger.Error("the region leader lacks a write that it has sent; another replica is to lead the region", "region_id", g.id, "replica_id", l.replica, "error", out.Resign)
+		cfg.Logger.Error("the region leader lacks a write that it has sent; another replica is to lead the region",
+			"region_id", g.id, "replica_id", l.replica, "error", out.Resign)
 		g.resign(l.epoch, out.Resign)
 	}
 }

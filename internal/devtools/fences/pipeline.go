@@ -39,7 +39,8 @@ var pipelineChecks = []safetyCheck{
 	},
 	{
 		name:   "a staged write that a manifest has passed is written again",
-		module: ".", file: "client/datanode/internal/sharedlog/stage.go", pkg: "./client/datanode/internal/sharedlog", test: "TestLossOfAnAppendedStagedEntryIsNoticed",
+		module: ".", file: "client/datanode/internal/sharedlog/stage.go", pkg: "./client/datanode/internal/sharedlog",
+		test:     "TestLossOfAnAppendedStagedEntryIsNoticed",
 		original: "if r.index < l.s.manifestIndex {", mutated: "if false {",
 	},
 }

@@ -173,7 +173,8 @@ func (s *simulation) checkWrite(l *leadership, log entries) {
 // checkSchema checks that the in-sync set of l can read a write with the given schema.
 func (s *simulation) checkSchema(l *leadership, schema uint64) {
 	for _, n := range s.nodes {
-		if ReplicaIn(l.config, n.replica).GetInSync() && n.schema < schema && n.setBacks == 0 {
+		removed := ReplicaIn(s.metasrv.config, n.replica) == nil // a late instruction may have created it again
+		if ReplicaIn(l.config, n.replica).GetInSync() && !removed && n.schema < schema && n.setBacks == 0 {
 			s.failf("node %d is in sync, but lacks schema %d of a write", n.id, schema)
 		}
 	}
@@ -190,15 +191,20 @@ func (s *simulation) checkInSyncSet() {
 }
 
 // checkTruncation checks the writes that n removes for a leader of epoch. If n has forgotten later
-// leaders by going back to an image, it may lose their writes as if the image had been older.
+// leaders by going back to an image, it may lose their writes as if the image had been older. If it
+// is out of sync, later leaders have acknowledged their writes without it.
 func (s *simulation) checkTruncation(n *node, removed writes, epoch uint64) {
 	removed &= s.acknowledged
 	if removed == 0 {
 		return
 	}
 	for i, acknowledgedIn := range s.acknowledgedIn {
-		if write := removed & (1 << i); n.setBacks > 0 && acknowledgedIn > epoch {
+		switch write := removed & (1 << i); {
+		case acknowledgedIn <= epoch:
+		case n.setBacks > 0:
 			s.setBack |= write
+			removed &^= write
+		case !ReplicaIn(s.metasrv.config, n.replica).GetInSync():
 			removed &^= write
 		}
 	}
