@@ -72,53 +72,49 @@ func (g *garbage) estimate(from pebble.Reader, key []byte, isDelete bool) uint64
 	return weight * uint64(len(key)+len(old))
 }
 
-// total returns the garbage of all keyspaces. Each dropped keyspace counts as urgentBytes.
-func (g *garbage) total() uint64 {
+// total returns the garbage of the open keyspaces, and whether any other awaits its compaction.
+func (g *garbage) total() (total uint64, anyDropped bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	total := uint64(len(g.dropped)) * urgentBytes
 	for _, counter := range g.counters {
 		total += counter.Load()
 	}
-	return total
+	return total, len(g.dropped) > 0
 }
 
-// share is the garbage that a keyspace had at some time. A dropped keyspace has no counter.
-type share struct {
+// keyspaceGarbage is the garbage that a keyspace had at some time. A dropped one has no counter.
+type keyspaceGarbage struct {
 	keyspace
 	counter *atomic.Uint64
 	bytes   uint64
 }
 
-// takeShares returns the garbage of all keyspaces, in their order. It returns a dropped one once.
-func (g *garbage) takeShares() (shares []share) {
+// takeAll returns the garbage of all keyspaces, in their order. It returns a dropped one once.
+func (g *garbage) takeAll() (all []keyspaceGarbage) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for k, counter := range g.counters {
-		shares = append(shares, share{k, counter, counter.Load()})
+		all = append(all, keyspaceGarbage{k, counter, counter.Load()})
 	}
 	for _, k := range g.dropped {
-		shares = append(shares, share{keyspace: k})
+		all = append(all, keyspaceGarbage{keyspace: k})
 	}
 	g.dropped = nil
-	slices.SortFunc(shares, func(a, b share) int { return cmp.Compare(a.keyspace, b.keyspace) })
-	return shares
+	slices.SortFunc(all, func(a, b keyspaceGarbage) int { return cmp.Compare(a.keyspace, b.keyspace) })
+	return all
 }
 
-// span has one large keyspace, or adjacent small ones. Those share their files, so a compaction of
-// one would rewrite them all. The sample of one small keyspace would also say little.
-type span []share
+// span has one large keyspace, or adjacent small ones. Small keyspaces share their files, so a
+// compaction of one would rewrite them all. The sample of one would also say little.
+type span []keyspaceGarbage
 
 func (s span) start() []byte { return s[0].position() }
 func (s span) end() []byte   { return s[len(s)-1].end() }
 
 // dueSpans returns the spans that need a compaction.
-func (e *engine) dueSpans() (due []span) {
-	for rest := span(e.garbage.takeShares()); len(rest) > 0; {
-		length := 1
-		for length < len(rest) && e.size(rest.start(), rest[length].end()) <= pieceBytes {
-			length++
-		}
+func (e *engine) dueSpans(ctx context.Context) (due []span) {
+	for rest := span(e.garbage.takeAll()); len(rest) > 0 && ctx.Err() == nil; {
+		length := e.spanLength(rest)
 		if e.isDue(rest[:length]) {
 			due = append(due, rest[:length])
 		}
@@ -127,13 +123,27 @@ func (e *engine) dueSpans() (due []span) {
 	return due
 }
 
+// spanLength returns how many of the first keyspaces form a span. Each measurement reads files, so
+// it doubles the length.
+func (e *engine) spanLength(rest span) int {
+	length := 1
+	for length < len(rest) {
+		next := rest[:min(2*length, len(rest))]
+		if e.size(next.start(), next.end()) > pieceBytes {
+			break
+		}
+		length = len(next)
+	}
+	return length
+}
+
 func (e *engine) isDue(s span) bool {
 	total := uint64(0)
-	for _, share := range s {
-		if share.counter == nil {
+	for _, g := range s {
+		if g.counter == nil {
 			return true
 		}
-		total += share.bytes
+		total += g.bytes
 	}
 	return total > 0 && total > e.size(s.start(), s.end())/garbageDivisor
 }
@@ -146,12 +156,13 @@ func (e *engine) reclaimSpace(ctx context.Context) {
 	for pause(ctx, time.Second) {
 		e.garbage.puts.Store(0)
 		e.garbage.deletes.Store(0)
-		total := e.garbage.total()
-		if total == 0 || total < tolerated+urgentBytes && time.Since(checkedAt) < maxDelay {
+		total, anyDropped := e.garbage.total()
+		urgent := anyDropped || total >= tolerated+urgentBytes
+		if !urgent && (total == 0 || time.Since(checkedAt) < maxDelay) {
 			continue
 		}
 		var err error
-		for _, s := range e.dueSpans() {
+		for _, s := range e.dueSpans(ctx) {
 			err = cmp.Or(err, e.compact(ctx, s))
 		}
 		if err == nil {
@@ -162,7 +173,8 @@ func (e *engine) reclaimSpace(ctx context.Context) {
 			retryPause = min(4*retryPause, maxRetryPause)
 		}
 		checkedAt = time.Now()
-		tolerated = min(total, e.garbage.total())
+		left, _ := e.garbage.total()
+		tolerated = min(total, left)
 	}
 }
 
@@ -177,9 +189,9 @@ func (e *engine) compact(ctx context.Context, s span) error {
 	if e.checkRead(err) != nil && e.Damage() == nil {
 		return err
 	}
-	for _, share := range s { // after damage, another attempt would fail too
-		if share.counter != nil {
-			share.counter.Add(-share.bytes)
+	for _, g := range s { // after damage, another attempt would fail too
+		if g.counter != nil {
+			g.counter.Add(-g.bytes)
 		}
 	}
 	return nil
