@@ -256,6 +256,10 @@ func (n *Node[R]) Lookup(route *Route) (r R, err error) {
 //
 // Write returns nil when the write may be acknowledged. After an error, the entries may still take
 // effect, so a retry must be harmless. A client.ThrottledError means that store was not called.
+//
+// If store finds that a retry is in the log already, and the log has no entry of the given epoch,
+// it should append an entry that changes nothing. Otherwise a leader on an old disk image could
+// later replace the write, and no replica would save it.
 func (n *Node[R]) Write(ctx context.Context, route *Route, store func(r R, epoch uint64) (bytes int, err error)) error {
 	limiter := n.limiterUnlessUnthrottled(ctx, route)
 	region := metasrv.RegionID(route.GetRegionId())

@@ -12,8 +12,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -87,4 +90,39 @@ func (c *cluster) wantRollbackNotice(want bool) {
 	if c.must(err); strings.Contains(fmt.Sprint(status.Notices), "rollback folder") != want {
 		c.t.Errorf("the notices are %q", status.Notices)
 	}
+}
+
+// Without an entry of the new epoch, no fork would make the followers save the write.
+func TestRetryOfAnInheritedWriteGetsAnEntryOfTheNewEpoch(t *testing.T) {
+	var lastAck atomic.Pointer[datanodepb.Ack]
+	noteAck := func(_ *datanodepb.AppendRequest, handle func() *datanodepb.AppendResponse) {
+		lastAck.Store(handle().GetAck())
+	}
+	simulateWith(t, withAppendHook(inMemory, noteAck), 1, func(t *testing.T, c *cluster) {
+		c.awaitInSync()
+		_, followers := c.rolesOfFirstRegion()
+		var first *datanodepb.WriteRequest
+		db := c.interceptWrites(func(request *datanodepb.WriteRequest, send func() error) error {
+			if first == nil {
+				first = proto.CloneOf(request)
+			}
+			request.WriteId, request.BeganMs = first.GetWriteId(), first.GetBeganMs()
+			return send()
+		})
+		defer db.Close()
+		wantLogEnd := func(entries uint64) {
+			t.Helper()
+			if result, err := db.Write(t.Context(), "t", "k", nil); string(result) != "1" {
+				t.Fatalf("the write has returned %q (%v), want 1", result, err)
+			}
+			if ack := lastAck.Load(); ack.GetLogEpoch() != c.leaderEpoch() || ack.GetLogSequence() != entries {
+				t.Errorf("a follower has responded %v, want entry %d of epoch %d", ack, entries, c.leaderEpoch())
+			}
+		}
+		wantLogEnd(1)
+		c.moveLeaderTo(followers[0])
+		wantLogEnd(2)
+		wantLogEnd(2)
+		c.wantOnEachNode("1")
+	})
 }

@@ -54,14 +54,20 @@ const (
 	forNothing
 )
 
+// newSchemaEntry returns an entry that has only the time and the replica's schema.
+func (r *replica) newSchemaEntry() *datanodepb.Entry {
+	schema := cmp.Or(r.table.Load().GetSchema(), &metasrvpb.TableSchema{})
+	return &datanodepb.Entry{Schema: schema, TimeMs: time.Now().UnixMilli()}
+}
+
 // appendSchemaEntry appends and applies an entry with the replica's schema.
 func (r *replica) appendSchemaEntry(ctx context.Context, route *datanode.Route, why purpose) (datanode.Position, error) {
 	return r.appendAsLeader(ctx, route, func(log logWriter) error {
-		schema := cmp.Or(r.table.Load().GetSchema(), &metasrvpb.TableSchema{})
-		if why == forSchema && r.schemaEntry.GetEpoch() == log.epoch && r.schemaEntry.GetSchema() == schema {
+		entry := r.newSchemaEntry()
+		if why == forSchema && r.schemaEntry.GetEpoch() == log.epoch && r.schemaEntry.GetSchema() == entry.GetSchema() {
 			return nil
 		}
-		entry := &datanodepb.Entry{Schema: schema, TimeMs: time.Now().UnixMilli(), HashState: why == forHash}
+		entry.HashState = why == forHash
 		if err := log.append(entry); err != nil {
 			return err
 		}

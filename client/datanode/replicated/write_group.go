@@ -83,6 +83,10 @@ func (g *writeGroup) store(log logWriter) error {
 		e.OutcomeIsConfirmed = r.followers.haveOtherBuild.Load()
 		r.info.Units.Wrote(sharedlog.EntrySize(e))
 	}
+	// A retry needs an entry of this epoch. See datanode.Node.Write.
+	if len(entries) == 0 && len(g.writes) > 0 && previous.Epoch < log.epoch {
+		entries = append(entries, r.newSchemaEntry())
+	}
 	if err := log.append(entries...); err != nil {
 		return err
 	}

@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
@@ -33,6 +35,9 @@ const (
 
 // errTooFarBehind means that a follower needs writes that were already trimmed from the log.
 var errTooFarBehind = errors.New("it lacks writes that are no longer kept")
+
+// errRefusesEmptyRecord means that a follower of an earlier release needs a full copy.
+var errRefusesEmptyRecord = errors.New("its release refuses a record without rows")
 
 // sender sends the log of a region leader to one follower.
 type sender struct {
@@ -61,7 +66,7 @@ func (f *sender) catchUp(ctx context.Context, p kit.Progress) (*kit.Ack, error) 
 		return nil, f.copyErr
 	}
 	ack, err := f.sendMissing(ctx)
-	if isDiverged(err) || errors.Is(err, errTooFarBehind) {
+	if isDiverged(err) || errors.Is(err, errTooFarBehind) || errors.Is(err, errRefusesEmptyRecord) {
 		if err := f.rebuildFromSnapshot(ctx, err); err != nil {
 			return nil, err
 		}
@@ -85,7 +90,12 @@ func (f *sender) sendMissing(ctx context.Context) (*kit.Ack, error) {
 	if !f.readsSparseRows {
 		records = denseRecords(records, f.sizer.size())
 	}
-	if ack, _, err := f.sendRecords(ctx, previous, records); ack != nil || err != nil {
+	ack, _, err := f.sendRecords(ctx, previous, records)
+	isEmpty := func(r *tsdbpb.LogRecord) bool { return store.IsEmpty(r.GetRows()) }
+	switch {
+	case status.Code(err) == codes.InvalidArgument && slices.ContainsFunc(records, isEmpty):
+		return nil, errRefusesEmptyRecord
+	case ack != nil || err != nil:
 		return ack, err
 	}
 	return f.findCommonLogPosition(ctx)

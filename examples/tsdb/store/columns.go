@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/metasrv/metasrv"
 	kit "github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/examples/tsdb/batch"
@@ -129,9 +131,16 @@ func (t *table) withColumnIDs(rows *tsdbpb.RowBatch) *tsdbpb.RowBatch {
 	return rows
 }
 
+// IsEmpty reports whether rows are those of a record that changes nothing. Releases up to 0.4.0 may
+// refuse such a record.
+func IsEmpty(rows *tsdbpb.RowBatch) bool { return rows != nil && proto.Size(rows) == 0 }
+
 // CheckRecord returns INVALID_ARGUMENT unless the replica can store the rows of a log record. The
 // replica's schema must be at least as new as the record.
 func (r *Replica) CheckRecord(rows *tsdbpb.RowBatch) error {
+	if IsEmpty(rows) {
+		return nil
+	}
 	t := r.table.Load()
 	if t.format() == fileFormat || rows == nil {
 		return batch.Check(rows, t.schema)

@@ -374,3 +374,38 @@ func TestLogOfSmallWritesComesInParts(t *testing.T) {
 		t.Errorf("the first part has %d records, %v", len(records), err)
 	}
 }
+
+func TestDuplicateAfterASkippedEpochGetsAnEmptyRecord(t *testing.T) {
+	t.Parallel()
+	chunked := keyed()
+	chunked.Version, chunked.LastColumnId = 1, uint64(len(chunked.GetColumns()))
+	for i, c := range chunked.GetColumns() {
+		c.Id, c.OriginalName = uint64(i+1), c.GetName()
+	}
+	for name, schema := range map[string]*metasrvpb.TableSchema{
+		"key": keyed(), "no key": {Columns: keyed().GetColumns(), TimeIndex: "t"}, "chunked": chunked,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			leader, follower := create(t, open(t, t.TempDir()), definition(schema)), createFollower(t, schema)
+			rows := rowsOf(t, schema, []any{"a", int64(1), 1.0})
+			for _, step := range []struct{ epoch, wantSeq uint64 }{{2, 1}, {3, 1}, {4, 2}, {4, 2}} {
+				lead(t, leader, step.epoch)
+				if out := write(t, leader, "first", rows); out.Seqs[0] != 1 || leader.State().StoredSeq != step.wantSeq {
+					t.Fatalf("epoch %d: the write is number %d of %d", step.epoch, out.Seqs[0], leader.State().StoredSeq)
+				}
+			}
+			log := tail(t, leader, 1, 2)
+			if err := follower.CheckRecord(log.Records[1].GetRows()); err != nil {
+				t.Error(err)
+			}
+			undo := store.LogBatch{Epoch: 5, EpochStart: 1, Previous: store.Position{Epoch: 2, Seq: 1}}
+			for i, b := range []store.LogBatch{log, undo} {
+				matched, _, err := follower.Replay(t.Context(), b)
+				if got := query(t, follower, &tsdbpb.QueryRequest{}); !matched || len(got) != 1 || follower.State().StoredSeq != uint64(2-i) {
+					t.Errorf("step %d: the follower has the rows %v in %d records (%v)", i, got, follower.State().StoredSeq, err)
+				}
+			}
+		})
+	}
+}

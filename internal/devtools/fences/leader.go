@@ -23,6 +23,12 @@ var rareLeaderChecks = []safetyCheck{
 		original: "|| len(forks) == 0", mutated: "|| true",
 	},
 	{
+		name:   "the retry of an inherited write gets an entry of the leader's epoch",
+		module: ".", file: "client/datanode/replicated/write_group.go", pkg: "./client/datanode/replicated",
+		test:     "TestRetryOfAnInheritedWriteGetsAnEntryOfTheNewEpoch",
+		original: "previous.Epoch < log.epoch", mutated: "false",
+	},
+	{
 		name:   "a restarted follower refuses the pipeline of its earlier process",
 		module: ".", file: leaderRules + "replica.go", pkg: "./client/datanode", test: "TestFollowRefusesABatchForAnotherProcess",
 		original: "route.GetFollowerIncarnation() == incarnation", mutated: "true",

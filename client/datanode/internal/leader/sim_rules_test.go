@@ -31,6 +31,8 @@ type history struct {
 	positions map[Position]writes
 	// acknowledgedIn has the epoch in which each write was first acknowledged.
 	acknowledgedIn [64]uint64
+	// acknowledgedLate has the writes that were first acknowledged after all images were taken.
+	acknowledgedLate writes
 }
 
 // leaderStart is the beginning of a leadership.
@@ -147,6 +149,9 @@ func (s *simulation) beginRead(l *leadership) func(seen entries) {
 // checkWrite checks the acknowledgement of the last write in log.
 func (s *simulation) checkWrite(l *leadership, log entries) {
 	s.note("node %d acknowledges %v", l.node.id, format(log.end()))
+	if s.anySetBack {
+		s.acknowledgedLate |= log.writes() &^ s.acknowledged
+	}
 	s.acknowledge(log, l.epoch)
 	for _, other := range s.leaders {
 		if missing := log.writes() &^ other.inherited &^ other.mayLack; other.epoch > l.epoch && missing != 0 {
@@ -200,6 +205,9 @@ func (s *simulation) checkTruncation(n *node, removed writes, epoch uint64) {
 	}
 	for i, acknowledgedIn := range s.acknowledgedIn {
 		switch write := removed & (1 << i); {
+		case n.setBacks > 0 && write&s.acknowledgedLate != 0 && n.log.end().Epoch < acknowledgedIn:
+			s.setBack |= write // the image lacks the entry with which the write was acknowledged
+			removed &^= write
 		case acknowledgedIn <= epoch:
 		case n.setBacks > 0:
 			s.setBack |= write

@@ -120,3 +120,31 @@ func TestLeaderOnAnOldDiskHasAnotherEntry(t *testing.T) {
 		}
 	})
 }
+
+// The first write fails, and returns with the image of a. The image of b has another entry in its
+// place. Only the entry that is logged with the retry makes the followers save that write.
+func TestAbandonedWriteReturnsWithAnImage(t *testing.T) {
+	runScenario(t, func(s scenario) {
+		s.a.noPeers, s.a.noMetasrv = true, true
+		s.write(s.a)
+		s.a.image = new(s.a.disk)
+		s.promote(s.b)
+		s.a.noPeers = false
+		s.wait(2)
+		s.b.noMetasrv, s.c.noMetasrv = true, true
+		s.write(s.b)
+		s.b.image = new(s.b.disk)
+		s.setBackDisk(s.a)
+		s.a.noMetasrv = false
+		s.promote(s.a)
+		s.c.noMetasrv = false
+		s.wait(5)
+		s.a.noMetasrv, s.b.noMetasrv = true, true
+		s.write(s.a)
+		s.setBackDisk(s.b)
+		s.b.noMetasrv, s.b.noPeers = false, true
+		s.promote(s.b)
+		s.b.noPeers = false
+		s.wait(3)
+	})
+}
