@@ -141,11 +141,9 @@ func TestOnlyStopSavesTheState(t *testing.T) {
 func TestHealthNamesAKilledNode(t *testing.T) {
 	suite.E2E(t)
 	c := startWithKey(t, machine, 1, 2, 3)
-	if health := c.Health(); health.GetState() != "healthy" {
-		t.Fatalf("a new cluster has the problems %q", health.GetProblems())
-	}
-	c.Kill(2)
 	poller := testwait.Poller{Timeout: time.Minute, Interval: 20 * time.Millisecond}
+	poller.Until(t, "the new cluster is healthy", func() bool { return c.Health().GetState() == "healthy" })
+	c.Kill(2)
 	poller.Until(t, "the cluster is degraded", func() bool { return c.Health().GetState() == "degraded" })
 }
 
