@@ -72,7 +72,7 @@ func (g *garbage) estimate(from pebble.Reader, key []byte, isDelete bool) uint64
 	return weight * uint64(len(key)+len(old))
 }
 
-// total returns the garbage of the open keyspaces, and whether any other awaits its compaction.
+// total returns the garbage of the open keyspaces, and whether a dropped keyspace waits.
 func (g *garbage) total() (total uint64, anyDropped bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -82,14 +82,14 @@ func (g *garbage) total() (total uint64, anyDropped bool) {
 	return total, len(g.dropped) > 0
 }
 
-// keyspaceGarbage is the garbage that a keyspace had at some time. A dropped one has no counter.
+// keyspaceGarbage is the garbage that a keyspace had at some time. counter is nil after a drop.
 type keyspaceGarbage struct {
 	keyspace
 	counter *atomic.Uint64
 	bytes   uint64
 }
 
-// takeAll returns the garbage of all keyspaces, in their order. It returns a dropped one once.
+// takeAll returns the garbage of all keyspaces, in order. It returns a dropped keyspace once.
 func (g *garbage) takeAll() (all []keyspaceGarbage) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -11,8 +11,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 )
@@ -89,39 +87,4 @@ func testCopyFormat(t *testing.T, want int) {
 	if err := errors.Join(err, db.Close()); err != nil || format != want {
 		t.Errorf("the copy has the format %d, want %d: %v", format, want, err)
 	}
-}
-
-// releasedFollower has the leader's log, but refuses an empty record as release 0.4.0 does.
-type releasedFollower struct{ copyReceiver }
-
-func (*releasedFollower) Replicate(_ context.Context, request *tsdbpb.ReplicateRequest) (*tsdbpb.ReplicateResponse, error) {
-	for _, record := range request.GetRecords() {
-		if record.GetRows().GetRowCount() == 0 {
-			return nil, status.Error(codes.InvalidArgument, "rows is empty")
-		}
-	}
-	first := &tsdbpb.Position{Epoch: 3, Seq: 1}
-	return &tsdbpb.ReplicateResponse{Matched: request.GetPrevious().GetSeq() <= 1, Hint: first, End: first}, nil
-}
-
-func TestReleasedFollowerGetsACopyInPlaceOfAnEmptyRecord(t *testing.T) {
-	simulated(t, func(t *testing.T) {
-		m := startMetasrv(t)
-		n := startAll(t, m, 1)[0]
-		createAll(t, schema("host", "t"), n)
-		n.mustWrite(t, "first", row(1, 1))
-		follower := &releasedFollower{copyReceiver{files: make(chan []byte, 1)}}
-		server := grpc.NewServer()
-		tsdbpb.RegisterDatanodeServer(server, follower)
-		config := regionConfig(5, 5, 10, 11)
-		config.Replicas[1].Peer.Addr = serve(t, server)
-		m.tell(1, promote(config))
-		retry := &tsdbpb.WriteRequest{Route: route(0), WriteId: []byte("first"), Rows: rows(t, row(1, 1))}
-		retry.Route.LeaderEpoch = 5
-		eventually(t, "the retry", func() bool {
-			response, _ := n.Write(t.Context(), retry)
-			return response.GetRepeatedWrite()
-		})
-		eventually(t, "the copy", func() bool { return len(follower.files) > 0 })
-	})
 }

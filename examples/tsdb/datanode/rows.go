@@ -93,7 +93,7 @@ func (s *Service) Replicate(ctx context.Context, request *tsdbpb.ReplicateReques
 	}
 	return &tsdbpb.ReplicateResponse{
 		Matched: true, End: &tsdbpb.Position{Epoch: ack.GetLogEpoch(), Seq: ack.GetLogSequence()},
-		Incarnation: ack.GetIncarnation(), SchemaVersion: ack.GetSchemaVersion(), ReadsSparseRows: true,
+		Incarnation: ack.GetIncarnation(), SchemaVersion: ack.GetSchemaVersion(), ReadsSparseRows: true, ReadsEmptyRecords: true,
 	}, nil
 }
 

@@ -51,6 +51,8 @@ type sender struct {
 	sizer batchSizer
 	// readsSparseRows is from the follower's last response.
 	readsSparseRows bool
+	// readsEmptyRecords is from the follower's last response that matched.
+	readsEmptyRecords atomic.Bool
 	// copyErr is the error of the last full copy. No copy starts before retryCopyAt.
 	copyErr     error
 	retryCopyAt time.Time
@@ -167,6 +169,7 @@ func (f *sender) sendRecords(ctx context.Context, previous store.Position, recor
 	if !response.GetMatched() {
 		return nil, store.Position{Epoch: response.GetHint().GetEpoch(), Seq: response.GetHint().GetSeq()}, err
 	}
+	f.readsEmptyRecords.Store(response.GetReadsEmptyRecords())
 	ack = &kit.Ack{LogEpoch: previous.Epoch, LogSequence: previous.Seq, Incarnation: response.GetIncarnation(), SchemaVersion: response.GetSchemaVersion()}
 	if end := response.GetEnd(); end.GetEpoch() == state.LeaderEpoch { // only this leader writes such records
 		ack.LogEpoch, ack.LogSequence = end.GetEpoch(), end.GetSeq()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"time"
+	"uuid"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
@@ -176,6 +177,38 @@ func (g *region) dequeueWriteGroup() []*pendingWrite {
 	return group
 }
 
+// append stores writes. Duplicates get an empty record if the log ends before the previous epoch,
+// for the reason that kit.Node.Write gives.
+func (g *region) append(ctx context.Context, a kit.Append, writes []store.Write) (*store.AppendResult, error) {
+	out, err := g.replica.Append(ctx, a.Epoch, writes, a.Replicated, a.Committed)
+	if err != nil || len(out.Records) > 0 || out.Previous.Epoch+1 >= a.Epoch {
+		return out, err
+	}
+	hasDuplicate := slices.ContainsFunc(out.Seqs, func(seq uint64) bool { return seq > 0 })
+	if !hasDuplicate || !g.followersReadEmptyRecords() {
+		return out, nil
+	}
+	id := uuid.New()
+	empty, err := g.replica.Append(ctx, a.Epoch, []store.Write{{ID: id[:], Rows: &tsdbpb.RowBatch{}}}, a.Replicated, a.Committed)
+	if err != nil {
+		return nil, err
+	}
+	out.Records = empty.Records
+	return out, nil
+}
+
+// followersReadEmptyRecords reports whether all followers have said that they accept such records.
+func (g *region) followersReadEmptyRecords() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, s := range g.senders {
+		if !s.readsEmptyRecords.Load() {
+			return false
+		}
+	}
+	return true
+}
+
 // commitWriteGroup stores and replicates a group of writes. A nil error means that the writes may
 // be acknowledged.
 func (g *region) commitWriteGroup(ctx context.Context, group []*pendingWrite) (out *store.AppendResult, reached writeStageTimes, err error) {
@@ -185,7 +218,7 @@ func (g *region) commitWriteGroup(ctx context.Context, group []*pendingWrite) (o
 	}
 	err = g.service.manager.Write(ctx, route, func(a kit.Append) (err error) {
 		reached.storeStart = time.Now()
-		out, err = g.replica.Append(ctx, a.Epoch, writes, a.Replicated, a.Committed)
+		out, err = g.append(ctx, a, writes)
 		if reached.storeEnd = time.Now(); err == nil && a.Replicated && len(out.Records) > 0 {
 			g.recentWrites.Store(out)
 		}

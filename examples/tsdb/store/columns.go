@@ -131,7 +131,7 @@ func (t *table) withColumnIDs(rows *tsdbpb.RowBatch) *tsdbpb.RowBatch {
 	return rows
 }
 
-// IsEmpty reports whether rows are those of a record that changes nothing. Releases up to 0.4.0 may
+// IsEmpty reports whether rows belong to a record that changes nothing. Releases up to 0.4.0 may
 // refuse such a record.
 func IsEmpty(rows *tsdbpb.RowBatch) bool { return rows != nil && proto.Size(rows) == 0 }
 

@@ -375,7 +375,7 @@ func TestLogOfSmallWritesComesInParts(t *testing.T) {
 	}
 }
 
-func TestDuplicateAfterASkippedEpochGetsAnEmptyRecord(t *testing.T) {
+func TestEmptyRecordIsReplayedAndUndone(t *testing.T) {
 	t.Parallel()
 	chunked := keyed()
 	chunked.Version, chunked.LastColumnId = 1, uint64(len(chunked.GetColumns()))
@@ -389,12 +389,9 @@ func TestDuplicateAfterASkippedEpochGetsAnEmptyRecord(t *testing.T) {
 			t.Parallel()
 			leader, follower := create(t, open(t, t.TempDir()), definition(schema)), createFollower(t, schema)
 			rows := rowsOf(t, schema, []any{"a", int64(1), 1.0})
-			for _, step := range []struct{ epoch, wantSeq uint64 }{{2, 1}, {3, 1}, {4, 2}, {4, 2}} {
-				lead(t, leader, step.epoch)
-				if out := write(t, leader, "first", rows); out.Seqs[0] != 1 || leader.State().StoredSeq != step.wantSeq {
-					t.Fatalf("epoch %d: the write is number %d of %d", step.epoch, out.Seqs[0], leader.State().StoredSeq)
-				}
-			}
+			write(t, leader, "first", rows)
+			lead(t, leader, 4)
+			write(t, leader, "empty", &tsdbpb.RowBatch{})
 			log := tail(t, leader, 1, 2)
 			if err := follower.CheckRecord(log.Records[1].GetRows()); err != nil {
 				t.Error(err)

@@ -62,6 +62,9 @@ func (r *Replica) encodeLog(ctx context.Context, next uint64, w io.Writer) error
 			return cmp.Or(err, fmt.Errorf("the log lacks record %d", next))
 		}
 		for _, record := range records {
+			if IsEmpty(record.GetRows()) {
+				continue
+			}
 			line, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(DenseRecord(record))
 			if err != nil {
 				return err

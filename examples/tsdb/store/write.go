@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"crypto/rand"
 	"database/sql"
 	"fmt"
 	"slices"
@@ -71,25 +70,13 @@ func (r *Replica) Append(ctx context.Context, epoch uint64, writes []Write, keep
 			}
 			out.Seqs, out.Conflicts = append(out.Seqs, seq), append(out.Conflicts, conflicts)
 		}
-		if !s.needsEmptyRecord(out) {
-			return nil
-		}
-		record := &tsdbpb.LogRecord{Seq: s.StoredSeq + 1, Epoch: epoch, WriteId: []byte(rand.Text()), Rows: &tsdbpb.RowBatch{}}
-		out.Records = append(out.Records, record)
-		return r.storeRecord(ctx, tx, s, record, keepInLog, keepInLog)
+		return nil
 	})
 	if err != nil {
 		return nil, fmt.Errorf("write to region %s: %w", r.region, err)
 	}
 	r.recordWriteLoad(out.Records)
 	return out, nil
-}
-
-// needsEmptyRecord reports whether out acknowledges a duplicate that the records of a skipped epoch
-// could replace. See datanode.Node.Write.
-func (s *State) needsEmptyRecord(out *AppendResult) bool {
-	hasDuplicate := slices.ContainsFunc(out.Seqs, func(seq uint64) bool { return seq > 0 })
-	return hasDuplicate && s.LogEpoch+1 < s.LeaderEpoch
 }
 
 // recordWriteLoad adds records to the replica's write load statistics.

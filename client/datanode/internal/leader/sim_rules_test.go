@@ -205,7 +205,7 @@ func (s *simulation) checkTruncation(n *node, removed writes, epoch uint64) {
 	}
 	for i, acknowledgedIn := range s.acknowledgedIn {
 		switch write := removed & (1 << i); {
-		case n.setBacks > 0 && write&s.acknowledgedLate != 0 && n.log.end().Epoch < acknowledgedIn:
+		case n.hasFromImage(write&s.acknowledgedLate) && n.log.end().Epoch < acknowledgedIn:
 			s.setBack |= write // the image lacks the entry with which the write was acknowledged
 			removed &^= write
 		case acknowledgedIn <= epoch:
@@ -217,6 +217,11 @@ func (s *simulation) checkTruncation(n *node, removed writes, epoch uint64) {
 		}
 	}
 	s.checkDiscard(n, removed)
+}
+
+// hasFromImage reports whether n has gone back to an image with one of the given writes.
+func (n *node) hasFromImage(w writes) bool {
+	return n.setBacks > 0 && n.image != nil && w&n.image.log.writes() != 0
 }
 
 // checkDiscard checks that acknowledged writes that n removes are in a rollback folder.

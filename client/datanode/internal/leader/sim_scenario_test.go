@@ -122,7 +122,7 @@ func TestLeaderOnAnOldDiskHasAnotherEntry(t *testing.T) {
 }
 
 // The first write fails, and returns with the image of a. The image of b has another entry in its
-// place. Only the entry that is logged with the retry makes the followers save that write.
+// place. Only an entry of the acknowledging epoch makes the followers save that write.
 func TestAbandonedWriteReturnsWithAnImage(t *testing.T) {
 	runScenario(t, func(s scenario) {
 		s.a.noPeers, s.a.noMetasrv = true, true

@@ -949,8 +949,10 @@ type ReplicateResponse struct {
 	SchemaVersion uint64 `protobuf:"varint,5,opt,name=schema_version,json=schemaVersion,proto3" json:"schema_version,omitempty"`
 	// Whether the follower accepts records with ColumnValues.sparse_rows.
 	ReadsSparseRows bool `protobuf:"varint,6,opt,name=reads_sparse_rows,json=readsSparseRows,proto3" json:"reads_sparse_rows,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Whether the follower accepts records without rows in any table.
+	ReadsEmptyRecords bool `protobuf:"varint,7,opt,name=reads_empty_records,json=readsEmptyRecords,proto3" json:"reads_empty_records,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ReplicateResponse) Reset() {
@@ -1021,6 +1023,13 @@ func (x *ReplicateResponse) GetSchemaVersion() uint64 {
 func (x *ReplicateResponse) GetReadsSparseRows() bool {
 	if x != nil {
 		return x.ReadsSparseRows
+	}
+	return false
+}
+
+func (x *ReplicateResponse) GetReadsEmptyRecords() bool {
+	if x != nil {
+		return x.ReadsEmptyRecords
 	}
 	return false
 }
@@ -1851,14 +1860,15 @@ const file_tsdb_v1_datanode_proto_rawDesc = "" +
 	"\bprevious\x18\x03 \x01(\v2\x11.tsdb.v1.PositionR\bprevious\x12\x1f\n" +
 	"\vepoch_start\x18\x04 \x01(\x04R\n" +
 	"epochStart\x12#\n" +
-	"\rcommitted_seq\x18\x05 \x01(\x04R\fcommittedSeq\"\xee\x01\n" +
+	"\rcommitted_seq\x18\x05 \x01(\x04R\fcommittedSeq\"\x9e\x02\n" +
 	"\x11ReplicateResponse\x12\x18\n" +
 	"\amatched\x18\x01 \x01(\bR\amatched\x12%\n" +
 	"\x04hint\x18\x02 \x01(\v2\x11.tsdb.v1.PositionR\x04hint\x12#\n" +
 	"\x03end\x18\x03 \x01(\v2\x11.tsdb.v1.PositionR\x03end\x12 \n" +
 	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\x12%\n" +
 	"\x0eschema_version\x18\x05 \x01(\x04R\rschemaVersion\x12*\n" +
-	"\x11reads_sparse_rows\x18\x06 \x01(\bR\x0freadsSparseRows\"J\n" +
+	"\x11reads_sparse_rows\x18\x06 \x01(\bR\x0freadsSparseRows\x12.\n" +
+	"\x13reads_empty_records\x18\a \x01(\bR\x11readsEmptyRecords\"J\n" +
 	"\x0eInstallRequest\x12$\n" +
 	"\x05route\x18\x01 \x01(\v2\x0e.tsdb.v1.RouteR\x05route\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\"6\n" +
