@@ -1312,8 +1312,10 @@ type ListMembersResponse struct {
 	// Changes with every change of the members. A change can require a certain index, see
 	// AddMemberRequest.
 	ConfigurationIndex uint64 `protobuf:"varint,20,opt,name=configuration_index,json=configurationIndex,proto3" json:"configuration_index,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The reserved stops of members. Only the metasrv leader tells them.
+	StopReservations []*StopReservation `protobuf:"bytes,21,rep,name=stop_reservations,json=stopReservations,proto3" json:"stop_reservations,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ListMembersResponse) Reset() {
@@ -1365,6 +1367,13 @@ func (x *ListMembersResponse) GetConfigurationIndex() uint64 {
 		return x.ConfigurationIndex
 	}
 	return 0
+}
+
+func (x *ListMembersResponse) GetStopReservations() []*StopReservation {
+	if x != nil {
+		return x.StopReservations
+	}
+	return nil
 }
 
 // Node is a datanode or a frontend.
@@ -1426,8 +1435,10 @@ type Node struct {
 	RoundTripUs uint64 `protobuf:"varint,40,opt,name=round_trip_us,json=roundTripUs,proto3" json:"round_trip_us,omitempty"`
 	// The round trips to the few datanodes that a live datanode pings, sorted by id.
 	PeerRoundTrips []*PeerRoundTrip `protobuf:"bytes,41,rep,name=peer_round_trips,json=peerRoundTrips,proto3" json:"peer_round_trips,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Set while the stop of the node is reserved. Only the metasrv leader tells it.
+	StopReservation *StopReservation `protobuf:"bytes,50,opt,name=stop_reservation,json=stopReservation,proto3,oneof" json:"stop_reservation,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Node) Reset() {
@@ -1652,6 +1663,13 @@ func (x *Node) GetRoundTripUs() uint64 {
 func (x *Node) GetPeerRoundTrips() []*PeerRoundTrip {
 	if x != nil {
 		return x.PeerRoundTrips
+	}
+	return nil
+}
+
+func (x *Node) GetStopReservation() *StopReservation {
+	if x != nil {
+		return x.StopReservation
 	}
 	return nil
 }
@@ -1906,7 +1924,9 @@ type Replica struct {
 	Stat *RegionStat `protobuf:"bytes,5,opt,name=stat,proto3" json:"stat,omitempty"`
 	// True if the node has other storage than the replica. The replica can't be used until the
 	// storage comes back.
-	Lost          bool `protobuf:"varint,20,opt,name=lost,proto3" json:"lost,omitempty"`
+	Lost bool `protobuf:"varint,20,opt,name=lost,proto3" json:"lost,omitempty"`
+	// Set if the replica is not in sync, but has every acknowledged write and can be elected.
+	Eligible      *bool `protobuf:"varint,21,opt,name=eligible,proto3,oneof" json:"eligible,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1979,6 +1999,13 @@ func (x *Replica) GetStat() *RegionStat {
 func (x *Replica) GetLost() bool {
 	if x != nil {
 		return x.Lost
+	}
+	return false
+}
+
+func (x *Replica) GetEligible() bool {
+	if x != nil && x.Eligible != nil {
+		return *x.Eligible
 	}
 	return false
 }
@@ -3495,8 +3522,11 @@ type ClusterConfig struct {
 	// While the state has at least this size, requests that add keys or tables fail with
 	// QUOTA_EXCEEDED. Absent: no quota.
 	StateQuotaBytes *uint64 `protobuf:"varint,10,opt,name=state_quota_bytes,json=stateQuotaBytes,proto3,oneof" json:"state_quota_bytes,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// A replica that leaves an in-sync set below its minimum can still be elected. See
+	// Replica.eligible. Absent: false.
+	EligibleLeaderReplicas *bool `protobuf:"varint,11,opt,name=eligible_leader_replicas,json=eligibleLeaderReplicas,proto3,oneof" json:"eligible_leader_replicas,omitempty"`
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
 }
 
 func (x *ClusterConfig) Reset() {
@@ -3597,6 +3627,13 @@ func (x *ClusterConfig) GetStateQuotaBytes() uint64 {
 		return *x.StateQuotaBytes
 	}
 	return 0
+}
+
+func (x *ClusterConfig) GetEligibleLeaderReplicas() bool {
+	if x != nil && x.EligibleLeaderReplicas != nil {
+		return *x.EligibleLeaderReplicas
+	}
+	return false
 }
 
 // MaintenanceMode says why metasrv moves nothing on its own.
@@ -3845,6 +3882,7 @@ type ConfigureRequest struct {
 	//	*ConfigureRequest_MinInSyncReplicas
 	//	*ConfigureRequest_ZoneFailover
 	//	*ConfigureRequest_StateQuotaBytes
+	//	*ConfigureRequest_EligibleLeaderReplicas
 	Change        isConfigureRequest_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3975,6 +4013,15 @@ func (x *ConfigureRequest) GetStateQuotaBytes() uint64 {
 	return 0
 }
 
+func (x *ConfigureRequest) GetEligibleLeaderReplicas() bool {
+	if x != nil {
+		if x, ok := x.Change.(*ConfigureRequest_EligibleLeaderReplicas); ok {
+			return x.EligibleLeaderReplicas
+		}
+	}
+	return false
+}
+
 type isConfigureRequest_Change interface {
 	isConfigureRequest_Change()
 }
@@ -4023,6 +4070,11 @@ type ConfigureRequest_StateQuotaBytes struct {
 	StateQuotaBytes uint64 `protobuf:"varint,10,opt,name=state_quota_bytes,json=stateQuotaBytes,proto3,oneof"`
 }
 
+type ConfigureRequest_EligibleLeaderReplicas struct {
+	// It applies to later changes of in-sync sets.
+	EligibleLeaderReplicas bool `protobuf:"varint,11,opt,name=eligible_leader_replicas,json=eligibleLeaderReplicas,proto3,oneof"`
+}
+
 func (*ConfigureRequest_BeginMaintenance) isConfigureRequest_Change() {}
 
 func (*ConfigureRequest_EndMaintenance) isConfigureRequest_Change() {}
@@ -4040,6 +4092,8 @@ func (*ConfigureRequest_MinInSyncReplicas) isConfigureRequest_Change() {}
 func (*ConfigureRequest_ZoneFailover) isConfigureRequest_Change() {}
 
 func (*ConfigureRequest_StateQuotaBytes) isConfigureRequest_Change() {}
+
+func (*ConfigureRequest_EligibleLeaderReplicas) isConfigureRequest_Change() {}
 
 // EndMaintenance ends maintenance mode.
 type EndMaintenance struct {
@@ -5226,11 +5280,13 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x12_datanode_failures\"q\n" +
 	"\x12ListMembersRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12(\n" +
-	"\x10probe_member_ids\x18\x02 \x03(\tR\x0eprobeMemberIds\"\xa8\x01\n" +
+	"\x10probe_member_ids\x18\x02 \x03(\tR\x0eprobeMemberIds\"\xf2\x01\n" +
 	"\x13ListMembersResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12,\n" +
 	"\amembers\x18\x02 \x03(\v2\x12.metasrv.v1.MemberR\amembers\x12/\n" +
-	"\x13configuration_index\x18\x14 \x01(\x04R\x12configurationIndex\"\xba\t\n" +
+	"\x13configuration_index\x18\x14 \x01(\x04R\x12configurationIndex\x12H\n" +
+	"\x11stop_reservations\x18\x15 \x03(\v2\x1b.metasrv.v1.StopReservationR\x10stopReservations\"\x9c\n" +
+	"\n" +
 	"\x04Node\x12$\n" +
 	"\x04peer\x18\x01 \x01(\v2\x10.metasrv.v1.PeerR\x04peer\x12(\n" +
 	"\x04info\x18\x02 \x01(\v2\x14.metasrv.v1.NodeInfoR\x04info\x12 \n" +
@@ -5259,7 +5315,9 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x0fccus_per_second\x18# \x01(\x01R\rccusPerSecond\x12@\n" +
 	"\x11missing_abilities\x18$ \x03(\x0e2\x13.metasrv.v1.AbilityR\x10missingAbilities\x12\"\n" +
 	"\rround_trip_us\x18( \x01(\x04R\vroundTripUs\x12C\n" +
-	"\x10peer_round_trips\x18) \x03(\v2\x19.metasrv.v1.PeerRoundTripR\x0epeerRoundTrips\"\xa4\x01\n" +
+	"\x10peer_round_trips\x18) \x03(\v2\x19.metasrv.v1.PeerRoundTripR\x0epeerRoundTrips\x12K\n" +
+	"\x10stop_reservation\x182 \x01(\v2\x1b.metasrv.v1.StopReservationH\x00R\x0fstopReservation\x88\x01\x01B\x13\n" +
+	"\x11_stop_reservation\"\xa4\x01\n" +
 	"\x10ListNodesRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12(\n" +
 	"\x04role\x18\x02 \x01(\x0e2\x14.metasrv.v1.NodeRoleR\x04role\x12\x14\n" +
@@ -5275,7 +5333,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\"k\n" +
 	"\x0fGetNodeResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12$\n" +
-	"\x04node\x18\x02 \x01(\v2\x10.metasrv.v1.NodeR\x04node\"\xd4\x01\n" +
+	"\x04node\x18\x02 \x01(\v2\x10.metasrv.v1.NodeR\x04node\"\x82\x02\n" +
 	"\aReplica\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12$\n" +
@@ -5283,7 +5341,9 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x04role\x18\x03 \x01(\x0e2\x17.metasrv.v1.ReplicaRoleR\x04role\x12\x17\n" +
 	"\ain_sync\x18\x04 \x01(\bR\x06inSync\x12*\n" +
 	"\x04stat\x18\x05 \x01(\v2\x16.metasrv.v1.RegionStatR\x04stat\x12\x12\n" +
-	"\x04lost\x18\x14 \x01(\bR\x04lost\"\xf0\x02\n" +
+	"\x04lost\x18\x14 \x01(\bR\x04lost\x12\x1f\n" +
+	"\beligible\x18\x15 \x01(\bH\x00R\beligible\x88\x01\x01B\v\n" +
+	"\t_eligible\"\xf0\x02\n" +
 	"\n" +
 	"RegionInfo\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x124\n" +
@@ -5422,7 +5482,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"registered\x18\x02 \x01(\v2\x10.metasrv.v1.NodeH\x00R\n" +
 	"registered\x12,\n" +
 	"\aremoved\x18\x03 \x01(\v2\x10.metasrv.v1.NodeH\x00R\aremovedB\b\n" +
-	"\x06change\"\xae\x04\n" +
+	"\x06change\"\x8a\x05\n" +
 	"\rClusterConfig\x12=\n" +
 	"\vmaintenance\x18\x01 \x01(\v2\x1b.metasrv.v1.MaintenanceModeR\vmaintenance\x12,\n" +
 	"\x12max_failed_percent\x18\x02 \x01(\rR\x10maxFailedPercent\x12\x19\n" +
@@ -5434,11 +5494,13 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x14min_in_sync_replicas\x18\b \x01(\rH\x01R\x11minInSyncReplicas\x88\x01\x01\x12(\n" +
 	"\rzone_failover\x18\t \x01(\bH\x02R\fzoneFailover\x88\x01\x01\x12/\n" +
 	"\x11state_quota_bytes\x18\n" +
-	" \x01(\x04H\x03R\x0fstateQuotaBytes\x88\x01\x01B\x14\n" +
+	" \x01(\x04H\x03R\x0fstateQuotaBytes\x88\x01\x01\x12=\n" +
+	"\x18eligible_leader_replicas\x18\v \x01(\bH\x04R\x16eligibleLeaderReplicas\x88\x01\x01B\x14\n" +
 	"\x12_drop_retention_msB\x17\n" +
 	"\x15_min_in_sync_replicasB\x10\n" +
 	"\x0e_zone_failoverB\x14\n" +
-	"\x12_state_quota_bytes\"D\n" +
+	"\x12_state_quota_bytesB\x1b\n" +
+	"\x19_eligible_leader_replicas\"D\n" +
 	"\x0fMaintenanceMode\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x19\n" +
 	"\bsince_ms\x18\x02 \x01(\x03R\asinceMs\"E\n" +
@@ -5454,7 +5516,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x0eFailoverStatus\x12\x16\n" +
 	"\x06paused\x18\x01 \x01(\tR\x06paused\x12&\n" +
 	"\x0ffailed_node_ids\x18\x02 \x03(\x04R\rfailedNodeIds\x124\n" +
-	"\x16regions_without_leader\x18\x03 \x01(\x04R\x14regionsWithoutLeader\"\x8f\x04\n" +
+	"\x16regions_without_leader\x18\x03 \x01(\x04R\x14regionsWithoutLeader\"\xcb\x04\n" +
 	"\x10ConfigureRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12J\n" +
 	"\x11begin_maintenance\x18\x02 \x01(\v2\x1b.metasrv.v1.MaintenanceModeH\x00R\x10beginMaintenance\x12E\n" +
@@ -5466,7 +5528,8 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x14min_in_sync_replicas\x18\b \x01(\rH\x00R\x11minInSyncReplicas\x12%\n" +
 	"\rzone_failover\x18\t \x01(\bH\x00R\fzoneFailover\x12,\n" +
 	"\x11state_quota_bytes\x18\n" +
-	" \x01(\x04H\x00R\x0fstateQuotaBytesB\b\n" +
+	" \x01(\x04H\x00R\x0fstateQuotaBytes\x12:\n" +
+	"\x18eligible_leader_replicas\x18\v \x01(\bH\x00R\x16eligibleLeaderReplicasB\b\n" +
 	"\x06change\"\x10\n" +
 	"\x0eEndMaintenance\"z\n" +
 	"\x11ConfigureResponse\x122\n" +
@@ -5704,61 +5767,62 @@ var file_metasrv_v1_cluster_proto_goTypes = []any{
 	(*RequestHeader)(nil),              // 60: metasrv.v1.RequestHeader
 	(*ResponseHeader)(nil),             // 61: metasrv.v1.ResponseHeader
 	(*Member)(nil),                     // 62: metasrv.v1.Member
-	(*Peer)(nil),                       // 63: metasrv.v1.Peer
-	(*NodeInfo)(nil),                   // 64: metasrv.v1.NodeInfo
-	(*NodeStat)(nil),                   // 65: metasrv.v1.NodeStat
-	(*ReplicaStat)(nil),                // 66: metasrv.v1.ReplicaStat
-	(Ability)(0),                       // 67: metasrv.v1.Ability
-	(*PeerRoundTrip)(nil),              // 68: metasrv.v1.PeerRoundTrip
-	(NodeRole)(0),                      // 69: metasrv.v1.NodeRole
-	(ReplicaRole)(0),                   // 70: metasrv.v1.ReplicaRole
-	(*RegionStat)(nil),                 // 71: metasrv.v1.RegionStat
-	(*TableName)(nil),                  // 72: metasrv.v1.TableName
-	(TableState)(0),                    // 73: metasrv.v1.TableState
-	(*Procedure)(nil),                  // 74: metasrv.v1.Procedure
-	(*GroupStatus)(nil),                // 75: metasrv.v1.GroupStatus
-	(*StartProcedureRequest)(nil),      // 76: metasrv.v1.StartProcedureRequest
-	(*TruncateTableRequest)(nil),       // 77: metasrv.v1.TruncateTableRequest
-	(*ConfirmTruncationRequest)(nil),   // 78: metasrv.v1.ConfirmTruncationRequest
-	(*ListEventsRequest)(nil),          // 79: metasrv.v1.ListEventsRequest
-	(*ListProceduresRequest)(nil),      // 80: metasrv.v1.ListProceduresRequest
-	(*GetProcedureRequest)(nil),        // 81: metasrv.v1.GetProcedureRequest
-	(*CancelProcedureRequest)(nil),     // 82: metasrv.v1.CancelProcedureRequest
-	(*RecoverRegionsRequest)(nil),      // 83: metasrv.v1.RecoverRegionsRequest
-	(*VerifyRegionsRequest)(nil),       // 84: metasrv.v1.VerifyRegionsRequest
-	(*CheckVerificationRequest)(nil),   // 85: metasrv.v1.CheckVerificationRequest
-	(*CheckStopRequest)(nil),           // 86: metasrv.v1.CheckStopRequest
-	(*ReserveStopRequest)(nil),         // 87: metasrv.v1.ReserveStopRequest
-	(*ReleaseStopRequest)(nil),         // 88: metasrv.v1.ReleaseStopRequest
-	(*UndrainNodeRequest)(nil),         // 89: metasrv.v1.UndrainNodeRequest
-	(*GetDataVersionsRequest)(nil),     // 90: metasrv.v1.GetDataVersionsRequest
-	(*HoldDataVersionRequest)(nil),     // 91: metasrv.v1.HoldDataVersionRequest
-	(*ReleaseDataVersionRequest)(nil),  // 92: metasrv.v1.ReleaseDataVersionRequest
-	(*GetTableStatsRequest)(nil),       // 93: metasrv.v1.GetTableStatsRequest
-	(*GetBackupStatusRequest)(nil),     // 94: metasrv.v1.GetBackupStatusRequest
-	(*GetTopLoadRequest)(nil),          // 95: metasrv.v1.GetTopLoadRequest
-	(*GetHeatMapRequest)(nil),          // 96: metasrv.v1.GetHeatMapRequest
-	(*StartProcedureResponse)(nil),     // 97: metasrv.v1.StartProcedureResponse
-	(*TruncateTableResponse)(nil),      // 98: metasrv.v1.TruncateTableResponse
-	(*ConfirmTruncationResponse)(nil),  // 99: metasrv.v1.ConfirmTruncationResponse
-	(*ListEventsResponse)(nil),         // 100: metasrv.v1.ListEventsResponse
-	(*ListProceduresResponse)(nil),     // 101: metasrv.v1.ListProceduresResponse
-	(*GetProcedureResponse)(nil),       // 102: metasrv.v1.GetProcedureResponse
-	(*CancelProcedureResponse)(nil),    // 103: metasrv.v1.CancelProcedureResponse
-	(*RecoverRegionsResponse)(nil),     // 104: metasrv.v1.RecoverRegionsResponse
-	(*VerifyRegionsResponse)(nil),      // 105: metasrv.v1.VerifyRegionsResponse
-	(*CheckVerificationResponse)(nil),  // 106: metasrv.v1.CheckVerificationResponse
-	(*CheckStopResponse)(nil),          // 107: metasrv.v1.CheckStopResponse
-	(*ReserveStopResponse)(nil),        // 108: metasrv.v1.ReserveStopResponse
-	(*ReleaseStopResponse)(nil),        // 109: metasrv.v1.ReleaseStopResponse
-	(*UndrainNodeResponse)(nil),        // 110: metasrv.v1.UndrainNodeResponse
-	(*GetDataVersionsResponse)(nil),    // 111: metasrv.v1.GetDataVersionsResponse
-	(*HoldDataVersionResponse)(nil),    // 112: metasrv.v1.HoldDataVersionResponse
-	(*ReleaseDataVersionResponse)(nil), // 113: metasrv.v1.ReleaseDataVersionResponse
-	(*GetTableStatsResponse)(nil),      // 114: metasrv.v1.GetTableStatsResponse
-	(*GetBackupStatusResponse)(nil),    // 115: metasrv.v1.GetBackupStatusResponse
-	(*GetTopLoadResponse)(nil),         // 116: metasrv.v1.GetTopLoadResponse
-	(*GetHeatMapResponse)(nil),         // 117: metasrv.v1.GetHeatMapResponse
+	(*StopReservation)(nil),            // 63: metasrv.v1.StopReservation
+	(*Peer)(nil),                       // 64: metasrv.v1.Peer
+	(*NodeInfo)(nil),                   // 65: metasrv.v1.NodeInfo
+	(*NodeStat)(nil),                   // 66: metasrv.v1.NodeStat
+	(*ReplicaStat)(nil),                // 67: metasrv.v1.ReplicaStat
+	(Ability)(0),                       // 68: metasrv.v1.Ability
+	(*PeerRoundTrip)(nil),              // 69: metasrv.v1.PeerRoundTrip
+	(NodeRole)(0),                      // 70: metasrv.v1.NodeRole
+	(ReplicaRole)(0),                   // 71: metasrv.v1.ReplicaRole
+	(*RegionStat)(nil),                 // 72: metasrv.v1.RegionStat
+	(*TableName)(nil),                  // 73: metasrv.v1.TableName
+	(TableState)(0),                    // 74: metasrv.v1.TableState
+	(*Procedure)(nil),                  // 75: metasrv.v1.Procedure
+	(*GroupStatus)(nil),                // 76: metasrv.v1.GroupStatus
+	(*StartProcedureRequest)(nil),      // 77: metasrv.v1.StartProcedureRequest
+	(*TruncateTableRequest)(nil),       // 78: metasrv.v1.TruncateTableRequest
+	(*ConfirmTruncationRequest)(nil),   // 79: metasrv.v1.ConfirmTruncationRequest
+	(*ListEventsRequest)(nil),          // 80: metasrv.v1.ListEventsRequest
+	(*ListProceduresRequest)(nil),      // 81: metasrv.v1.ListProceduresRequest
+	(*GetProcedureRequest)(nil),        // 82: metasrv.v1.GetProcedureRequest
+	(*CancelProcedureRequest)(nil),     // 83: metasrv.v1.CancelProcedureRequest
+	(*RecoverRegionsRequest)(nil),      // 84: metasrv.v1.RecoverRegionsRequest
+	(*VerifyRegionsRequest)(nil),       // 85: metasrv.v1.VerifyRegionsRequest
+	(*CheckVerificationRequest)(nil),   // 86: metasrv.v1.CheckVerificationRequest
+	(*CheckStopRequest)(nil),           // 87: metasrv.v1.CheckStopRequest
+	(*ReserveStopRequest)(nil),         // 88: metasrv.v1.ReserveStopRequest
+	(*ReleaseStopRequest)(nil),         // 89: metasrv.v1.ReleaseStopRequest
+	(*UndrainNodeRequest)(nil),         // 90: metasrv.v1.UndrainNodeRequest
+	(*GetDataVersionsRequest)(nil),     // 91: metasrv.v1.GetDataVersionsRequest
+	(*HoldDataVersionRequest)(nil),     // 92: metasrv.v1.HoldDataVersionRequest
+	(*ReleaseDataVersionRequest)(nil),  // 93: metasrv.v1.ReleaseDataVersionRequest
+	(*GetTableStatsRequest)(nil),       // 94: metasrv.v1.GetTableStatsRequest
+	(*GetBackupStatusRequest)(nil),     // 95: metasrv.v1.GetBackupStatusRequest
+	(*GetTopLoadRequest)(nil),          // 96: metasrv.v1.GetTopLoadRequest
+	(*GetHeatMapRequest)(nil),          // 97: metasrv.v1.GetHeatMapRequest
+	(*StartProcedureResponse)(nil),     // 98: metasrv.v1.StartProcedureResponse
+	(*TruncateTableResponse)(nil),      // 99: metasrv.v1.TruncateTableResponse
+	(*ConfirmTruncationResponse)(nil),  // 100: metasrv.v1.ConfirmTruncationResponse
+	(*ListEventsResponse)(nil),         // 101: metasrv.v1.ListEventsResponse
+	(*ListProceduresResponse)(nil),     // 102: metasrv.v1.ListProceduresResponse
+	(*GetProcedureResponse)(nil),       // 103: metasrv.v1.GetProcedureResponse
+	(*CancelProcedureResponse)(nil),    // 104: metasrv.v1.CancelProcedureResponse
+	(*RecoverRegionsResponse)(nil),     // 105: metasrv.v1.RecoverRegionsResponse
+	(*VerifyRegionsResponse)(nil),      // 106: metasrv.v1.VerifyRegionsResponse
+	(*CheckVerificationResponse)(nil),  // 107: metasrv.v1.CheckVerificationResponse
+	(*CheckStopResponse)(nil),          // 108: metasrv.v1.CheckStopResponse
+	(*ReserveStopResponse)(nil),        // 109: metasrv.v1.ReserveStopResponse
+	(*ReleaseStopResponse)(nil),        // 110: metasrv.v1.ReleaseStopResponse
+	(*UndrainNodeResponse)(nil),        // 111: metasrv.v1.UndrainNodeResponse
+	(*GetDataVersionsResponse)(nil),    // 112: metasrv.v1.GetDataVersionsResponse
+	(*HoldDataVersionResponse)(nil),    // 113: metasrv.v1.HoldDataVersionResponse
+	(*ReleaseDataVersionResponse)(nil), // 114: metasrv.v1.ReleaseDataVersionResponse
+	(*GetTableStatsResponse)(nil),      // 115: metasrv.v1.GetTableStatsResponse
+	(*GetBackupStatusResponse)(nil),    // 116: metasrv.v1.GetBackupStatusResponse
+	(*GetTopLoadResponse)(nil),         // 117: metasrv.v1.GetTopLoadResponse
+	(*GetHeatMapResponse)(nil),         // 118: metasrv.v1.GetHeatMapResponse
 }
 var file_metasrv_v1_cluster_proto_depIdxs = []int32{
 	60,  // 0: metasrv.v1.StatusRequest.header:type_name -> metasrv.v1.RequestHeader
@@ -5780,171 +5844,173 @@ var file_metasrv_v1_cluster_proto_depIdxs = []int32{
 	60,  // 16: metasrv.v1.ListMembersRequest.header:type_name -> metasrv.v1.RequestHeader
 	61,  // 17: metasrv.v1.ListMembersResponse.header:type_name -> metasrv.v1.ResponseHeader
 	62,  // 18: metasrv.v1.ListMembersResponse.members:type_name -> metasrv.v1.Member
-	63,  // 19: metasrv.v1.Node.peer:type_name -> metasrv.v1.Peer
-	64,  // 20: metasrv.v1.Node.info:type_name -> metasrv.v1.NodeInfo
-	1,   // 21: metasrv.v1.Node.state:type_name -> metasrv.v1.NodeState
-	65,  // 22: metasrv.v1.Node.stat:type_name -> metasrv.v1.NodeStat
-	2,   // 23: metasrv.v1.Node.drain:type_name -> metasrv.v1.NodeDrain
-	66,  // 24: metasrv.v1.Node.replica_stats:type_name -> metasrv.v1.ReplicaStat
-	67,  // 25: metasrv.v1.Node.missing_abilities:type_name -> metasrv.v1.Ability
-	68,  // 26: metasrv.v1.Node.peer_round_trips:type_name -> metasrv.v1.PeerRoundTrip
-	60,  // 27: metasrv.v1.ListNodesRequest.header:type_name -> metasrv.v1.RequestHeader
-	69,  // 28: metasrv.v1.ListNodesRequest.role:type_name -> metasrv.v1.NodeRole
-	61,  // 29: metasrv.v1.ListNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
-	15,  // 30: metasrv.v1.ListNodesResponse.nodes:type_name -> metasrv.v1.Node
-	60,  // 31: metasrv.v1.GetNodeRequest.header:type_name -> metasrv.v1.RequestHeader
-	61,  // 32: metasrv.v1.GetNodeResponse.header:type_name -> metasrv.v1.ResponseHeader
-	15,  // 33: metasrv.v1.GetNodeResponse.node:type_name -> metasrv.v1.Node
-	63,  // 34: metasrv.v1.Replica.peer:type_name -> metasrv.v1.Peer
-	70,  // 35: metasrv.v1.Replica.role:type_name -> metasrv.v1.ReplicaRole
-	71,  // 36: metasrv.v1.Replica.stat:type_name -> metasrv.v1.RegionStat
-	72,  // 37: metasrv.v1.RegionInfo.table_name:type_name -> metasrv.v1.TableName
-	73,  // 38: metasrv.v1.RegionInfo.table_state:type_name -> metasrv.v1.TableState
-	20,  // 39: metasrv.v1.RegionInfo.replicas:type_name -> metasrv.v1.Replica
-	60,  // 40: metasrv.v1.ListRegionsRequest.header:type_name -> metasrv.v1.RequestHeader
-	72,  // 41: metasrv.v1.ListRegionsRequest.table_name:type_name -> metasrv.v1.TableName
-	61,  // 42: metasrv.v1.ListRegionsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	21,  // 43: metasrv.v1.ListRegionsResponse.regions:type_name -> metasrv.v1.RegionInfo
-	60,  // 44: metasrv.v1.GetRegionRequest.header:type_name -> metasrv.v1.RequestHeader
-	61,  // 45: metasrv.v1.GetRegionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	21,  // 46: metasrv.v1.GetRegionResponse.region:type_name -> metasrv.v1.RegionInfo
-	74,  // 47: metasrv.v1.GetRegionResponse.procedure:type_name -> metasrv.v1.Procedure
-	60,  // 48: metasrv.v1.StatsRequest.header:type_name -> metasrv.v1.RequestHeader
-	61,  // 49: metasrv.v1.StatsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	30,  // 50: metasrv.v1.StatsResponse.lost_remedy:type_name -> metasrv.v1.RegionRemedy
-	30,  // 51: metasrv.v1.StatsResponse.unserved_remedy:type_name -> metasrv.v1.RegionRemedy
-	30,  // 52: metasrv.v1.StatsResponse.short_remedy:type_name -> metasrv.v1.RegionRemedy
-	30,  // 53: metasrv.v1.StatsResponse.read_only_remedy:type_name -> metasrv.v1.RegionRemedy
-	29,  // 54: metasrv.v1.StatsResponse.repair:type_name -> metasrv.v1.RepairProgress
-	7,   // 55: metasrv.v1.StatsResponse.causes:type_name -> metasrv.v1.Problem
-	28,  // 56: metasrv.v1.StatsResponse.silent_zones:type_name -> metasrv.v1.SilentZone
-	3,   // 57: metasrv.v1.RegionRemedy.step:type_name -> metasrv.v1.RegionStep
-	31,  // 58: metasrv.v1.RegionRemedy.nodes:type_name -> metasrv.v1.NameSample
-	31,  // 59: metasrv.v1.RegionRemedy.tables:type_name -> metasrv.v1.NameSample
-	60,  // 60: metasrv.v1.OpenSessionRequest.header:type_name -> metasrv.v1.RequestHeader
-	61,  // 61: metasrv.v1.OpenSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	60,  // 62: metasrv.v1.CloseSessionRequest.header:type_name -> metasrv.v1.RequestHeader
-	61,  // 63: metasrv.v1.CloseSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	60,  // 64: metasrv.v1.WatchNodesRequest.header:type_name -> metasrv.v1.RequestHeader
-	69,  // 65: metasrv.v1.WatchNodesRequest.role:type_name -> metasrv.v1.NodeRole
-	61,  // 66: metasrv.v1.WatchNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
-	38,  // 67: metasrv.v1.WatchNodesResponse.events:type_name -> metasrv.v1.NodeEvent
-	15,  // 68: metasrv.v1.NodeEvent.registered:type_name -> metasrv.v1.Node
-	15,  // 69: metasrv.v1.NodeEvent.removed:type_name -> metasrv.v1.Node
-	40,  // 70: metasrv.v1.ClusterConfig.maintenance:type_name -> metasrv.v1.MaintenanceMode
-	60,  // 71: metasrv.v1.GetConfigRequest.header:type_name -> metasrv.v1.RequestHeader
-	61,  // 72: metasrv.v1.GetConfigResponse.header:type_name -> metasrv.v1.ResponseHeader
-	39,  // 73: metasrv.v1.GetConfigResponse.config:type_name -> metasrv.v1.ClusterConfig
-	43,  // 74: metasrv.v1.GetConfigResponse.failover:type_name -> metasrv.v1.FailoverStatus
-	60,  // 75: metasrv.v1.ConfigureRequest.header:type_name -> metasrv.v1.RequestHeader
-	40,  // 76: metasrv.v1.ConfigureRequest.begin_maintenance:type_name -> metasrv.v1.MaintenanceMode
-	45,  // 77: metasrv.v1.ConfigureRequest.end_maintenance:type_name -> metasrv.v1.EndMaintenance
-	61,  // 78: metasrv.v1.ConfigureResponse.header:type_name -> metasrv.v1.ResponseHeader
-	39,  // 79: metasrv.v1.ConfigureResponse.config:type_name -> metasrv.v1.ClusterConfig
-	60,  // 80: metasrv.v1.ListGroupsRequest.header:type_name -> metasrv.v1.RequestHeader
-	61,  // 81: metasrv.v1.ListGroupsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	49,  // 82: metasrv.v1.ListGroupsResponse.groups:type_name -> metasrv.v1.GroupInfo
-	75,  // 83: metasrv.v1.GroupInfo.status:type_name -> metasrv.v1.GroupStatus
-	63,  // 84: metasrv.v1.GroupInfo.successor:type_name -> metasrv.v1.Peer
-	60,  // 85: metasrv.v1.ElectGroupWriterRequest.header:type_name -> metasrv.v1.RequestHeader
-	61,  // 86: metasrv.v1.ElectGroupWriterResponse.header:type_name -> metasrv.v1.ResponseHeader
-	49,  // 87: metasrv.v1.ElectGroupWriterResponse.group:type_name -> metasrv.v1.GroupInfo
-	60,  // 88: metasrv.v1.GetLoadRequest.header:type_name -> metasrv.v1.RequestHeader
-	72,  // 89: metasrv.v1.GetLoadRequest.table_name:type_name -> metasrv.v1.TableName
-	61,  // 90: metasrv.v1.GetLoadResponse.header:type_name -> metasrv.v1.ResponseHeader
-	55,  // 91: metasrv.v1.GetLoadResponse.minutes:type_name -> metasrv.v1.LoadInterval
-	55,  // 92: metasrv.v1.GetLoadResponse.hours:type_name -> metasrv.v1.LoadInterval
-	55,  // 93: metasrv.v1.GetLoadResponse.samples:type_name -> metasrv.v1.LoadInterval
-	54,  // 94: metasrv.v1.GetLoadResponse.present:type_name -> metasrv.v1.LoadRate
-	56,  // 95: metasrv.v1.GetLoadResponse.forecasts:type_name -> metasrv.v1.LoadForecast
-	55,  // 96: metasrv.v1.GetLoadResponse.intervals:type_name -> metasrv.v1.LoadInterval
-	54,  // 97: metasrv.v1.LoadInterval.mean:type_name -> metasrv.v1.LoadRate
-	54,  // 98: metasrv.v1.LoadInterval.peak:type_name -> metasrv.v1.LoadRate
-	54,  // 99: metasrv.v1.LoadForecast.load:type_name -> metasrv.v1.LoadRate
-	60,  // 100: metasrv.v1.ListLoadsRequest.header:type_name -> metasrv.v1.RequestHeader
-	61,  // 101: metasrv.v1.ListLoadsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	59,  // 102: metasrv.v1.ListLoadsResponse.regions:type_name -> metasrv.v1.RegionLoads
-	4,   // 103: metasrv.v1.Cluster.Status:input_type -> metasrv.v1.StatusRequest
-	13,  // 104: metasrv.v1.Cluster.ListMembers:input_type -> metasrv.v1.ListMembersRequest
-	16,  // 105: metasrv.v1.Cluster.ListNodes:input_type -> metasrv.v1.ListNodesRequest
-	18,  // 106: metasrv.v1.Cluster.GetNode:input_type -> metasrv.v1.GetNodeRequest
-	22,  // 107: metasrv.v1.Cluster.ListRegions:input_type -> metasrv.v1.ListRegionsRequest
-	26,  // 108: metasrv.v1.Cluster.Stats:input_type -> metasrv.v1.StatsRequest
-	32,  // 109: metasrv.v1.Cluster.OpenSession:input_type -> metasrv.v1.OpenSessionRequest
-	34,  // 110: metasrv.v1.Cluster.CloseSession:input_type -> metasrv.v1.CloseSessionRequest
-	36,  // 111: metasrv.v1.Cluster.WatchNodes:input_type -> metasrv.v1.WatchNodesRequest
-	24,  // 112: metasrv.v1.Cluster.GetRegion:input_type -> metasrv.v1.GetRegionRequest
-	76,  // 113: metasrv.v1.Cluster.StartProcedure:input_type -> metasrv.v1.StartProcedureRequest
-	77,  // 114: metasrv.v1.Cluster.TruncateTable:input_type -> metasrv.v1.TruncateTableRequest
-	78,  // 115: metasrv.v1.Cluster.ConfirmTruncation:input_type -> metasrv.v1.ConfirmTruncationRequest
-	79,  // 116: metasrv.v1.Cluster.ListEvents:input_type -> metasrv.v1.ListEventsRequest
-	80,  // 117: metasrv.v1.Cluster.ListProcedures:input_type -> metasrv.v1.ListProceduresRequest
-	81,  // 118: metasrv.v1.Cluster.GetProcedure:input_type -> metasrv.v1.GetProcedureRequest
-	82,  // 119: metasrv.v1.Cluster.CancelProcedure:input_type -> metasrv.v1.CancelProcedureRequest
-	83,  // 120: metasrv.v1.Cluster.RecoverRegions:input_type -> metasrv.v1.RecoverRegionsRequest
-	84,  // 121: metasrv.v1.Cluster.VerifyRegions:input_type -> metasrv.v1.VerifyRegionsRequest
-	85,  // 122: metasrv.v1.Cluster.CheckVerification:input_type -> metasrv.v1.CheckVerificationRequest
-	86,  // 123: metasrv.v1.Cluster.CheckStop:input_type -> metasrv.v1.CheckStopRequest
-	87,  // 124: metasrv.v1.Cluster.ReserveStop:input_type -> metasrv.v1.ReserveStopRequest
-	88,  // 125: metasrv.v1.Cluster.ReleaseStop:input_type -> metasrv.v1.ReleaseStopRequest
-	89,  // 126: metasrv.v1.Cluster.UndrainNode:input_type -> metasrv.v1.UndrainNodeRequest
-	90,  // 127: metasrv.v1.Cluster.GetDataVersions:input_type -> metasrv.v1.GetDataVersionsRequest
-	91,  // 128: metasrv.v1.Cluster.HoldDataVersion:input_type -> metasrv.v1.HoldDataVersionRequest
-	92,  // 129: metasrv.v1.Cluster.ReleaseDataVersion:input_type -> metasrv.v1.ReleaseDataVersionRequest
-	41,  // 130: metasrv.v1.Cluster.GetConfig:input_type -> metasrv.v1.GetConfigRequest
-	44,  // 131: metasrv.v1.Cluster.Configure:input_type -> metasrv.v1.ConfigureRequest
-	47,  // 132: metasrv.v1.Cluster.ListGroups:input_type -> metasrv.v1.ListGroupsRequest
-	50,  // 133: metasrv.v1.Cluster.ElectGroupWriter:input_type -> metasrv.v1.ElectGroupWriterRequest
-	52,  // 134: metasrv.v1.Cluster.GetLoad:input_type -> metasrv.v1.GetLoadRequest
-	57,  // 135: metasrv.v1.Cluster.ListLoads:input_type -> metasrv.v1.ListLoadsRequest
-	11,  // 136: metasrv.v1.Cluster.GetHealth:input_type -> metasrv.v1.GetHealthRequest
-	93,  // 137: metasrv.v1.Cluster.GetTableStats:input_type -> metasrv.v1.GetTableStatsRequest
-	94,  // 138: metasrv.v1.Cluster.GetBackupStatus:input_type -> metasrv.v1.GetBackupStatusRequest
-	95,  // 139: metasrv.v1.Cluster.GetTopLoad:input_type -> metasrv.v1.GetTopLoadRequest
-	96,  // 140: metasrv.v1.Cluster.GetHeatMap:input_type -> metasrv.v1.GetHeatMapRequest
-	5,   // 141: metasrv.v1.Cluster.Status:output_type -> metasrv.v1.StatusResponse
-	14,  // 142: metasrv.v1.Cluster.ListMembers:output_type -> metasrv.v1.ListMembersResponse
-	17,  // 143: metasrv.v1.Cluster.ListNodes:output_type -> metasrv.v1.ListNodesResponse
-	19,  // 144: metasrv.v1.Cluster.GetNode:output_type -> metasrv.v1.GetNodeResponse
-	23,  // 145: metasrv.v1.Cluster.ListRegions:output_type -> metasrv.v1.ListRegionsResponse
-	27,  // 146: metasrv.v1.Cluster.Stats:output_type -> metasrv.v1.StatsResponse
-	33,  // 147: metasrv.v1.Cluster.OpenSession:output_type -> metasrv.v1.OpenSessionResponse
-	35,  // 148: metasrv.v1.Cluster.CloseSession:output_type -> metasrv.v1.CloseSessionResponse
-	37,  // 149: metasrv.v1.Cluster.WatchNodes:output_type -> metasrv.v1.WatchNodesResponse
-	25,  // 150: metasrv.v1.Cluster.GetRegion:output_type -> metasrv.v1.GetRegionResponse
-	97,  // 151: metasrv.v1.Cluster.StartProcedure:output_type -> metasrv.v1.StartProcedureResponse
-	98,  // 152: metasrv.v1.Cluster.TruncateTable:output_type -> metasrv.v1.TruncateTableResponse
-	99,  // 153: metasrv.v1.Cluster.ConfirmTruncation:output_type -> metasrv.v1.ConfirmTruncationResponse
-	100, // 154: metasrv.v1.Cluster.ListEvents:output_type -> metasrv.v1.ListEventsResponse
-	101, // 155: metasrv.v1.Cluster.ListProcedures:output_type -> metasrv.v1.ListProceduresResponse
-	102, // 156: metasrv.v1.Cluster.GetProcedure:output_type -> metasrv.v1.GetProcedureResponse
-	103, // 157: metasrv.v1.Cluster.CancelProcedure:output_type -> metasrv.v1.CancelProcedureResponse
-	104, // 158: metasrv.v1.Cluster.RecoverRegions:output_type -> metasrv.v1.RecoverRegionsResponse
-	105, // 159: metasrv.v1.Cluster.VerifyRegions:output_type -> metasrv.v1.VerifyRegionsResponse
-	106, // 160: metasrv.v1.Cluster.CheckVerification:output_type -> metasrv.v1.CheckVerificationResponse
-	107, // 161: metasrv.v1.Cluster.CheckStop:output_type -> metasrv.v1.CheckStopResponse
-	108, // 162: metasrv.v1.Cluster.ReserveStop:output_type -> metasrv.v1.ReserveStopResponse
-	109, // 163: metasrv.v1.Cluster.ReleaseStop:output_type -> metasrv.v1.ReleaseStopResponse
-	110, // 164: metasrv.v1.Cluster.UndrainNode:output_type -> metasrv.v1.UndrainNodeResponse
-	111, // 165: metasrv.v1.Cluster.GetDataVersions:output_type -> metasrv.v1.GetDataVersionsResponse
-	112, // 166: metasrv.v1.Cluster.HoldDataVersion:output_type -> metasrv.v1.HoldDataVersionResponse
-	113, // 167: metasrv.v1.Cluster.ReleaseDataVersion:output_type -> metasrv.v1.ReleaseDataVersionResponse
-	42,  // 168: metasrv.v1.Cluster.GetConfig:output_type -> metasrv.v1.GetConfigResponse
-	46,  // 169: metasrv.v1.Cluster.Configure:output_type -> metasrv.v1.ConfigureResponse
-	48,  // 170: metasrv.v1.Cluster.ListGroups:output_type -> metasrv.v1.ListGroupsResponse
-	51,  // 171: metasrv.v1.Cluster.ElectGroupWriter:output_type -> metasrv.v1.ElectGroupWriterResponse
-	53,  // 172: metasrv.v1.Cluster.GetLoad:output_type -> metasrv.v1.GetLoadResponse
-	58,  // 173: metasrv.v1.Cluster.ListLoads:output_type -> metasrv.v1.ListLoadsResponse
-	12,  // 174: metasrv.v1.Cluster.GetHealth:output_type -> metasrv.v1.GetHealthResponse
-	114, // 175: metasrv.v1.Cluster.GetTableStats:output_type -> metasrv.v1.GetTableStatsResponse
-	115, // 176: metasrv.v1.Cluster.GetBackupStatus:output_type -> metasrv.v1.GetBackupStatusResponse
-	116, // 177: metasrv.v1.Cluster.GetTopLoad:output_type -> metasrv.v1.GetTopLoadResponse
-	117, // 178: metasrv.v1.Cluster.GetHeatMap:output_type -> metasrv.v1.GetHeatMapResponse
-	141, // [141:179] is the sub-list for method output_type
-	103, // [103:141] is the sub-list for method input_type
-	103, // [103:103] is the sub-list for extension type_name
-	103, // [103:103] is the sub-list for extension extendee
-	0,   // [0:103] is the sub-list for field type_name
+	63,  // 19: metasrv.v1.ListMembersResponse.stop_reservations:type_name -> metasrv.v1.StopReservation
+	64,  // 20: metasrv.v1.Node.peer:type_name -> metasrv.v1.Peer
+	65,  // 21: metasrv.v1.Node.info:type_name -> metasrv.v1.NodeInfo
+	1,   // 22: metasrv.v1.Node.state:type_name -> metasrv.v1.NodeState
+	66,  // 23: metasrv.v1.Node.stat:type_name -> metasrv.v1.NodeStat
+	2,   // 24: metasrv.v1.Node.drain:type_name -> metasrv.v1.NodeDrain
+	67,  // 25: metasrv.v1.Node.replica_stats:type_name -> metasrv.v1.ReplicaStat
+	68,  // 26: metasrv.v1.Node.missing_abilities:type_name -> metasrv.v1.Ability
+	69,  // 27: metasrv.v1.Node.peer_round_trips:type_name -> metasrv.v1.PeerRoundTrip
+	63,  // 28: metasrv.v1.Node.stop_reservation:type_name -> metasrv.v1.StopReservation
+	60,  // 29: metasrv.v1.ListNodesRequest.header:type_name -> metasrv.v1.RequestHeader
+	70,  // 30: metasrv.v1.ListNodesRequest.role:type_name -> metasrv.v1.NodeRole
+	61,  // 31: metasrv.v1.ListNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
+	15,  // 32: metasrv.v1.ListNodesResponse.nodes:type_name -> metasrv.v1.Node
+	60,  // 33: metasrv.v1.GetNodeRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 34: metasrv.v1.GetNodeResponse.header:type_name -> metasrv.v1.ResponseHeader
+	15,  // 35: metasrv.v1.GetNodeResponse.node:type_name -> metasrv.v1.Node
+	64,  // 36: metasrv.v1.Replica.peer:type_name -> metasrv.v1.Peer
+	71,  // 37: metasrv.v1.Replica.role:type_name -> metasrv.v1.ReplicaRole
+	72,  // 38: metasrv.v1.Replica.stat:type_name -> metasrv.v1.RegionStat
+	73,  // 39: metasrv.v1.RegionInfo.table_name:type_name -> metasrv.v1.TableName
+	74,  // 40: metasrv.v1.RegionInfo.table_state:type_name -> metasrv.v1.TableState
+	20,  // 41: metasrv.v1.RegionInfo.replicas:type_name -> metasrv.v1.Replica
+	60,  // 42: metasrv.v1.ListRegionsRequest.header:type_name -> metasrv.v1.RequestHeader
+	73,  // 43: metasrv.v1.ListRegionsRequest.table_name:type_name -> metasrv.v1.TableName
+	61,  // 44: metasrv.v1.ListRegionsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	21,  // 45: metasrv.v1.ListRegionsResponse.regions:type_name -> metasrv.v1.RegionInfo
+	60,  // 46: metasrv.v1.GetRegionRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 47: metasrv.v1.GetRegionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	21,  // 48: metasrv.v1.GetRegionResponse.region:type_name -> metasrv.v1.RegionInfo
+	75,  // 49: metasrv.v1.GetRegionResponse.procedure:type_name -> metasrv.v1.Procedure
+	60,  // 50: metasrv.v1.StatsRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 51: metasrv.v1.StatsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	30,  // 52: metasrv.v1.StatsResponse.lost_remedy:type_name -> metasrv.v1.RegionRemedy
+	30,  // 53: metasrv.v1.StatsResponse.unserved_remedy:type_name -> metasrv.v1.RegionRemedy
+	30,  // 54: metasrv.v1.StatsResponse.short_remedy:type_name -> metasrv.v1.RegionRemedy
+	30,  // 55: metasrv.v1.StatsResponse.read_only_remedy:type_name -> metasrv.v1.RegionRemedy
+	29,  // 56: metasrv.v1.StatsResponse.repair:type_name -> metasrv.v1.RepairProgress
+	7,   // 57: metasrv.v1.StatsResponse.causes:type_name -> metasrv.v1.Problem
+	28,  // 58: metasrv.v1.StatsResponse.silent_zones:type_name -> metasrv.v1.SilentZone
+	3,   // 59: metasrv.v1.RegionRemedy.step:type_name -> metasrv.v1.RegionStep
+	31,  // 60: metasrv.v1.RegionRemedy.nodes:type_name -> metasrv.v1.NameSample
+	31,  // 61: metasrv.v1.RegionRemedy.tables:type_name -> metasrv.v1.NameSample
+	60,  // 62: metasrv.v1.OpenSessionRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 63: metasrv.v1.OpenSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	60,  // 64: metasrv.v1.CloseSessionRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 65: metasrv.v1.CloseSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	60,  // 66: metasrv.v1.WatchNodesRequest.header:type_name -> metasrv.v1.RequestHeader
+	70,  // 67: metasrv.v1.WatchNodesRequest.role:type_name -> metasrv.v1.NodeRole
+	61,  // 68: metasrv.v1.WatchNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
+	38,  // 69: metasrv.v1.WatchNodesResponse.events:type_name -> metasrv.v1.NodeEvent
+	15,  // 70: metasrv.v1.NodeEvent.registered:type_name -> metasrv.v1.Node
+	15,  // 71: metasrv.v1.NodeEvent.removed:type_name -> metasrv.v1.Node
+	40,  // 72: metasrv.v1.ClusterConfig.maintenance:type_name -> metasrv.v1.MaintenanceMode
+	60,  // 73: metasrv.v1.GetConfigRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 74: metasrv.v1.GetConfigResponse.header:type_name -> metasrv.v1.ResponseHeader
+	39,  // 75: metasrv.v1.GetConfigResponse.config:type_name -> metasrv.v1.ClusterConfig
+	43,  // 76: metasrv.v1.GetConfigResponse.failover:type_name -> metasrv.v1.FailoverStatus
+	60,  // 77: metasrv.v1.ConfigureRequest.header:type_name -> metasrv.v1.RequestHeader
+	40,  // 78: metasrv.v1.ConfigureRequest.begin_maintenance:type_name -> metasrv.v1.MaintenanceMode
+	45,  // 79: metasrv.v1.ConfigureRequest.end_maintenance:type_name -> metasrv.v1.EndMaintenance
+	61,  // 80: metasrv.v1.ConfigureResponse.header:type_name -> metasrv.v1.ResponseHeader
+	39,  // 81: metasrv.v1.ConfigureResponse.config:type_name -> metasrv.v1.ClusterConfig
+	60,  // 82: metasrv.v1.ListGroupsRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 83: metasrv.v1.ListGroupsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	49,  // 84: metasrv.v1.ListGroupsResponse.groups:type_name -> metasrv.v1.GroupInfo
+	76,  // 85: metasrv.v1.GroupInfo.status:type_name -> metasrv.v1.GroupStatus
+	64,  // 86: metasrv.v1.GroupInfo.successor:type_name -> metasrv.v1.Peer
+	60,  // 87: metasrv.v1.ElectGroupWriterRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 88: metasrv.v1.ElectGroupWriterResponse.header:type_name -> metasrv.v1.ResponseHeader
+	49,  // 89: metasrv.v1.ElectGroupWriterResponse.group:type_name -> metasrv.v1.GroupInfo
+	60,  // 90: metasrv.v1.GetLoadRequest.header:type_name -> metasrv.v1.RequestHeader
+	73,  // 91: metasrv.v1.GetLoadRequest.table_name:type_name -> metasrv.v1.TableName
+	61,  // 92: metasrv.v1.GetLoadResponse.header:type_name -> metasrv.v1.ResponseHeader
+	55,  // 93: metasrv.v1.GetLoadResponse.minutes:type_name -> metasrv.v1.LoadInterval
+	55,  // 94: metasrv.v1.GetLoadResponse.hours:type_name -> metasrv.v1.LoadInterval
+	55,  // 95: metasrv.v1.GetLoadResponse.samples:type_name -> metasrv.v1.LoadInterval
+	54,  // 96: metasrv.v1.GetLoadResponse.present:type_name -> metasrv.v1.LoadRate
+	56,  // 97: metasrv.v1.GetLoadResponse.forecasts:type_name -> metasrv.v1.LoadForecast
+	55,  // 98: metasrv.v1.GetLoadResponse.intervals:type_name -> metasrv.v1.LoadInterval
+	54,  // 99: metasrv.v1.LoadInterval.mean:type_name -> metasrv.v1.LoadRate
+	54,  // 100: metasrv.v1.LoadInterval.peak:type_name -> metasrv.v1.LoadRate
+	54,  // 101: metasrv.v1.LoadForecast.load:type_name -> metasrv.v1.LoadRate
+	60,  // 102: metasrv.v1.ListLoadsRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 103: metasrv.v1.ListLoadsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	59,  // 104: metasrv.v1.ListLoadsResponse.regions:type_name -> metasrv.v1.RegionLoads
+	4,   // 105: metasrv.v1.Cluster.Status:input_type -> metasrv.v1.StatusRequest
+	13,  // 106: metasrv.v1.Cluster.ListMembers:input_type -> metasrv.v1.ListMembersRequest
+	16,  // 107: metasrv.v1.Cluster.ListNodes:input_type -> metasrv.v1.ListNodesRequest
+	18,  // 108: metasrv.v1.Cluster.GetNode:input_type -> metasrv.v1.GetNodeRequest
+	22,  // 109: metasrv.v1.Cluster.ListRegions:input_type -> metasrv.v1.ListRegionsRequest
+	26,  // 110: metasrv.v1.Cluster.Stats:input_type -> metasrv.v1.StatsRequest
+	32,  // 111: metasrv.v1.Cluster.OpenSession:input_type -> metasrv.v1.OpenSessionRequest
+	34,  // 112: metasrv.v1.Cluster.CloseSession:input_type -> metasrv.v1.CloseSessionRequest
+	36,  // 113: metasrv.v1.Cluster.WatchNodes:input_type -> metasrv.v1.WatchNodesRequest
+	24,  // 114: metasrv.v1.Cluster.GetRegion:input_type -> metasrv.v1.GetRegionRequest
+	77,  // 115: metasrv.v1.Cluster.StartProcedure:input_type -> metasrv.v1.StartProcedureRequest
+	78,  // 116: metasrv.v1.Cluster.TruncateTable:input_type -> metasrv.v1.TruncateTableRequest
+	79,  // 117: metasrv.v1.Cluster.ConfirmTruncation:input_type -> metasrv.v1.ConfirmTruncationRequest
+	80,  // 118: metasrv.v1.Cluster.ListEvents:input_type -> metasrv.v1.ListEventsRequest
+	81,  // 119: metasrv.v1.Cluster.ListProcedures:input_type -> metasrv.v1.ListProceduresRequest
+	82,  // 120: metasrv.v1.Cluster.GetProcedure:input_type -> metasrv.v1.GetProcedureRequest
+	83,  // 121: metasrv.v1.Cluster.CancelProcedure:input_type -> metasrv.v1.CancelProcedureRequest
+	84,  // 122: metasrv.v1.Cluster.RecoverRegions:input_type -> metasrv.v1.RecoverRegionsRequest
+	85,  // 123: metasrv.v1.Cluster.VerifyRegions:input_type -> metasrv.v1.VerifyRegionsRequest
+	86,  // 124: metasrv.v1.Cluster.CheckVerification:input_type -> metasrv.v1.CheckVerificationRequest
+	87,  // 125: metasrv.v1.Cluster.CheckStop:input_type -> metasrv.v1.CheckStopRequest
+	88,  // 126: metasrv.v1.Cluster.ReserveStop:input_type -> metasrv.v1.ReserveStopRequest
+	89,  // 127: metasrv.v1.Cluster.ReleaseStop:input_type -> metasrv.v1.ReleaseStopRequest
+	90,  // 128: metasrv.v1.Cluster.UndrainNode:input_type -> metasrv.v1.UndrainNodeRequest
+	91,  // 129: metasrv.v1.Cluster.GetDataVersions:input_type -> metasrv.v1.GetDataVersionsRequest
+	92,  // 130: metasrv.v1.Cluster.HoldDataVersion:input_type -> metasrv.v1.HoldDataVersionRequest
+	93,  // 131: metasrv.v1.Cluster.ReleaseDataVersion:input_type -> metasrv.v1.ReleaseDataVersionRequest
+	41,  // 132: metasrv.v1.Cluster.GetConfig:input_type -> metasrv.v1.GetConfigRequest
+	44,  // 133: metasrv.v1.Cluster.Configure:input_type -> metasrv.v1.ConfigureRequest
+	47,  // 134: metasrv.v1.Cluster.ListGroups:input_type -> metasrv.v1.ListGroupsRequest
+	50,  // 135: metasrv.v1.Cluster.ElectGroupWriter:input_type -> metasrv.v1.ElectGroupWriterRequest
+	52,  // 136: metasrv.v1.Cluster.GetLoad:input_type -> metasrv.v1.GetLoadRequest
+	57,  // 137: metasrv.v1.Cluster.ListLoads:input_type -> metasrv.v1.ListLoadsRequest
+	11,  // 138: metasrv.v1.Cluster.GetHealth:input_type -> metasrv.v1.GetHealthRequest
+	94,  // 139: metasrv.v1.Cluster.GetTableStats:input_type -> metasrv.v1.GetTableStatsRequest
+	95,  // 140: metasrv.v1.Cluster.GetBackupStatus:input_type -> metasrv.v1.GetBackupStatusRequest
+	96,  // 141: metasrv.v1.Cluster.GetTopLoad:input_type -> metasrv.v1.GetTopLoadRequest
+	97,  // 142: metasrv.v1.Cluster.GetHeatMap:input_type -> metasrv.v1.GetHeatMapRequest
+	5,   // 143: metasrv.v1.Cluster.Status:output_type -> metasrv.v1.StatusResponse
+	14,  // 144: metasrv.v1.Cluster.ListMembers:output_type -> metasrv.v1.ListMembersResponse
+	17,  // 145: metasrv.v1.Cluster.ListNodes:output_type -> metasrv.v1.ListNodesResponse
+	19,  // 146: metasrv.v1.Cluster.GetNode:output_type -> metasrv.v1.GetNodeResponse
+	23,  // 147: metasrv.v1.Cluster.ListRegions:output_type -> metasrv.v1.ListRegionsResponse
+	27,  // 148: metasrv.v1.Cluster.Stats:output_type -> metasrv.v1.StatsResponse
+	33,  // 149: metasrv.v1.Cluster.OpenSession:output_type -> metasrv.v1.OpenSessionResponse
+	35,  // 150: metasrv.v1.Cluster.CloseSession:output_type -> metasrv.v1.CloseSessionResponse
+	37,  // 151: metasrv.v1.Cluster.WatchNodes:output_type -> metasrv.v1.WatchNodesResponse
+	25,  // 152: metasrv.v1.Cluster.GetRegion:output_type -> metasrv.v1.GetRegionResponse
+	98,  // 153: metasrv.v1.Cluster.StartProcedure:output_type -> metasrv.v1.StartProcedureResponse
+	99,  // 154: metasrv.v1.Cluster.TruncateTable:output_type -> metasrv.v1.TruncateTableResponse
+	100, // 155: metasrv.v1.Cluster.ConfirmTruncation:output_type -> metasrv.v1.ConfirmTruncationResponse
+	101, // 156: metasrv.v1.Cluster.ListEvents:output_type -> metasrv.v1.ListEventsResponse
+	102, // 157: metasrv.v1.Cluster.ListProcedures:output_type -> metasrv.v1.ListProceduresResponse
+	103, // 158: metasrv.v1.Cluster.GetProcedure:output_type -> metasrv.v1.GetProcedureResponse
+	104, // 159: metasrv.v1.Cluster.CancelProcedure:output_type -> metasrv.v1.CancelProcedureResponse
+	105, // 160: metasrv.v1.Cluster.RecoverRegions:output_type -> metasrv.v1.RecoverRegionsResponse
+	106, // 161: metasrv.v1.Cluster.VerifyRegions:output_type -> metasrv.v1.VerifyRegionsResponse
+	107, // 162: metasrv.v1.Cluster.CheckVerification:output_type -> metasrv.v1.CheckVerificationResponse
+	108, // 163: metasrv.v1.Cluster.CheckStop:output_type -> metasrv.v1.CheckStopResponse
+	109, // 164: metasrv.v1.Cluster.ReserveStop:output_type -> metasrv.v1.ReserveStopResponse
+	110, // 165: metasrv.v1.Cluster.ReleaseStop:output_type -> metasrv.v1.ReleaseStopResponse
+	111, // 166: metasrv.v1.Cluster.UndrainNode:output_type -> metasrv.v1.UndrainNodeResponse
+	112, // 167: metasrv.v1.Cluster.GetDataVersions:output_type -> metasrv.v1.GetDataVersionsResponse
+	113, // 168: metasrv.v1.Cluster.HoldDataVersion:output_type -> metasrv.v1.HoldDataVersionResponse
+	114, // 169: metasrv.v1.Cluster.ReleaseDataVersion:output_type -> metasrv.v1.ReleaseDataVersionResponse
+	42,  // 170: metasrv.v1.Cluster.GetConfig:output_type -> metasrv.v1.GetConfigResponse
+	46,  // 171: metasrv.v1.Cluster.Configure:output_type -> metasrv.v1.ConfigureResponse
+	48,  // 172: metasrv.v1.Cluster.ListGroups:output_type -> metasrv.v1.ListGroupsResponse
+	51,  // 173: metasrv.v1.Cluster.ElectGroupWriter:output_type -> metasrv.v1.ElectGroupWriterResponse
+	53,  // 174: metasrv.v1.Cluster.GetLoad:output_type -> metasrv.v1.GetLoadResponse
+	58,  // 175: metasrv.v1.Cluster.ListLoads:output_type -> metasrv.v1.ListLoadsResponse
+	12,  // 176: metasrv.v1.Cluster.GetHealth:output_type -> metasrv.v1.GetHealthResponse
+	115, // 177: metasrv.v1.Cluster.GetTableStats:output_type -> metasrv.v1.GetTableStatsResponse
+	116, // 178: metasrv.v1.Cluster.GetBackupStatus:output_type -> metasrv.v1.GetBackupStatusResponse
+	117, // 179: metasrv.v1.Cluster.GetTopLoad:output_type -> metasrv.v1.GetTopLoadResponse
+	118, // 180: metasrv.v1.Cluster.GetHeatMap:output_type -> metasrv.v1.GetHeatMapResponse
+	143, // [143:181] is the sub-list for method output_type
+	105, // [105:143] is the sub-list for method input_type
+	105, // [105:105] is the sub-list for extension type_name
+	105, // [105:105] is the sub-list for extension extendee
+	0,   // [0:105] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_cluster_proto_init() }
@@ -5970,6 +6036,8 @@ func file_metasrv_v1_cluster_proto_init() {
 	file_metasrv_v1_cluster_proto_msgTypes[2].OneofWrappers = []any{}
 	file_metasrv_v1_cluster_proto_msgTypes[3].OneofWrappers = []any{}
 	file_metasrv_v1_cluster_proto_msgTypes[8].OneofWrappers = []any{}
+	file_metasrv_v1_cluster_proto_msgTypes[11].OneofWrappers = []any{}
+	file_metasrv_v1_cluster_proto_msgTypes[16].OneofWrappers = []any{}
 	file_metasrv_v1_cluster_proto_msgTypes[23].OneofWrappers = []any{}
 	file_metasrv_v1_cluster_proto_msgTypes[26].OneofWrappers = []any{}
 	file_metasrv_v1_cluster_proto_msgTypes[34].OneofWrappers = []any{
@@ -5988,6 +6056,7 @@ func file_metasrv_v1_cluster_proto_init() {
 		(*ConfigureRequest_MinInSyncReplicas)(nil),
 		(*ConfigureRequest_ZoneFailover)(nil),
 		(*ConfigureRequest_StateQuotaBytes)(nil),
+		(*ConfigureRequest_EligibleLeaderReplicas)(nil),
 	}
 	file_metasrv_v1_cluster_proto_msgTypes[48].OneofWrappers = []any{
 		(*GetLoadRequest_NodeId)(nil),

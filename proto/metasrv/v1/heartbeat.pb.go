@@ -1205,9 +1205,11 @@ type InSyncResult struct {
 	ConfVersion      uint64   `protobuf:"varint,5,opt,name=conf_version,json=confVersion,proto3" json:"conf_version,omitempty"`
 	InSyncReplicaIds []uint64 `protobuf:"varint,6,rep,packed,name=in_sync_replica_ids,json=inSyncReplicaIds,proto3" json:"in_sync_replica_ids,omitempty"`
 	// The change that this is the result of. Releases up to 0.3.0 leave it out.
-	Change        *InSyncChange `protobuf:"bytes,7,opt,name=change,proto3" json:"change,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Change *InSyncChange `protobuf:"bytes,7,opt,name=change,proto3" json:"change,omitempty"`
+	// The replicas of in_sync_replica_ids that have ReplicaConfig.eligible.
+	EligibleReplicaIds []uint64 `protobuf:"varint,8,rep,packed,name=eligible_replica_ids,json=eligibleReplicaIds,proto3" json:"eligible_replica_ids,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *InSyncResult) Reset() {
@@ -1285,6 +1287,13 @@ func (x *InSyncResult) GetInSyncReplicaIds() []uint64 {
 func (x *InSyncResult) GetChange() *InSyncChange {
 	if x != nil {
 		return x.Change
+	}
+	return nil
+}
+
+func (x *InSyncResult) GetEligibleReplicaIds() []uint64 {
+	if x != nil {
+		return x.EligibleReplicaIds
 	}
 	return nil
 }
@@ -2893,7 +2902,11 @@ type ReplicaConfig struct {
 	// is acknowledged.
 	InSync bool `protobuf:"varint,3,opt,name=in_sync,json=inSync,proto3" json:"in_sync,omitempty"`
 	// The replica receives writes, but it isn't read and can't lead.
-	Learner       bool `protobuf:"varint,4,opt,name=learner,proto3" json:"learner,omitempty"`
+	Learner bool `protobuf:"varint,4,opt,name=learner,proto3" json:"learner,omitempty"`
+	// The replica has left an in-sync set that is now below its minimum, and can still be elected. So
+	// in_sync stays set: the leader commits no entry without this replica. But the replica doesn't count
+	// towards the minimum until the leader has added it again. See ABILITY_ELIGIBLE_REPLICAS.
+	Eligible      bool `protobuf:"varint,5,opt,name=eligible,proto3" json:"eligible,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2952,6 +2965,13 @@ func (x *ReplicaConfig) GetInSync() bool {
 func (x *ReplicaConfig) GetLearner() bool {
 	if x != nil {
 		return x.Learner
+	}
+	return false
+}
+
+func (x *ReplicaConfig) GetEligible() bool {
+	if x != nil {
+		return x.Eligible
 	}
 	return false
 }
@@ -4041,7 +4061,7 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\fleader_epoch\x18\x03 \x01(\x04R\vleaderEpoch\x12!\n" +
 	"\fconf_version\x18\x04 \x01(\x04R\vconfVersion\x12-\n" +
 	"\x13in_sync_replica_ids\x18\x05 \x03(\x04R\x10inSyncReplicaIds\x12$\n" +
-	"\x04fork\x18\x06 \x01(\v2\x10.metasrv.v1.ForkR\x04fork\"\x8b\x02\n" +
+	"\x04fork\x18\x06 \x01(\v2\x10.metasrv.v1.ForkR\x04fork\"\xbd\x02\n" +
 	"\fInSyncResult\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
@@ -4050,7 +4070,8 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\fleader_epoch\x18\x04 \x01(\x04R\vleaderEpoch\x12!\n" +
 	"\fconf_version\x18\x05 \x01(\x04R\vconfVersion\x12-\n" +
 	"\x13in_sync_replica_ids\x18\x06 \x03(\x04R\x10inSyncReplicaIds\x120\n" +
-	"\x06change\x18\a \x01(\v2\x18.metasrv.v1.InSyncChangeR\x06change\"v\n" +
+	"\x06change\x18\a \x01(\v2\x18.metasrv.v1.InSyncChangeR\x06change\x120\n" +
+	"\x14eligible_replica_ids\x18\b \x03(\x04R\x12eligibleReplicaIds\"v\n" +
 	"\fTimeInterval\x124\n" +
 	"\x16start_timestamp_millis\x18\x01 \x01(\x04R\x14startTimestampMillis\x120\n" +
 	"\x14end_timestamp_millis\x18\x02 \x01(\x04R\x12endTimestampMillis\"\xb1\x05\n" +
@@ -4218,13 +4239,14 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x05forks\x18\b \x03(\v2\x10.metasrv.v1.ForkR\x05forks\x12/\n" +
 	"\x14min_in_sync_replicas\x18\t \x01(\rR\x11minInSyncReplicas\x124\n" +
 	"\x17min_in_sync_is_explicit\x18\n" +
-	" \x01(\bR\x13minInSyncIsExplicit\"\x87\x01\n" +
+	" \x01(\bR\x13minInSyncIsExplicit\"\xa3\x01\n" +
 	"\rReplicaConfig\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12$\n" +
 	"\x04peer\x18\x02 \x01(\v2\x10.metasrv.v1.PeerR\x04peer\x12\x17\n" +
 	"\ain_sync\x18\x03 \x01(\bR\x06inSync\x12\x18\n" +
-	"\alearner\x18\x04 \x01(\bR\alearner\"]\n" +
+	"\alearner\x18\x04 \x01(\bR\alearner\x12\x1a\n" +
+	"\beligible\x18\x05 \x01(\bR\beligible\"]\n" +
 	"\n" +
 	"OpenRegion\x12\x1d\n" +
 	"\n" +

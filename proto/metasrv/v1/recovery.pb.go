@@ -159,12 +159,19 @@ type RegionRecovery struct {
 	NodeId uint64 `protobuf:"varint,5,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// The number of entries in the log of that replica.
 	KeptWrites uint64 `protobuf:"varint,6,opt,name=kept_writes,json=keptWrites,proto3" json:"kept_writes,omitempty"`
-	// The number of further entries that a replica has reported. More may be lost.
+	// The number of entries that other replicas have reported, and that this log may lack. Logs of
+	// different epochs count as equal only as far as metasrv knows that. Entries that no replica has
+	// reported are lost too.
 	LostWrites uint64 `protobuf:"varint,7,opt,name=lost_writes,json=lostWrites,proto3" json:"lost_writes,omitempty"`
 	// Datanodes whose replicas were not compared, because they are silent or don't report them.
 	MissingNodeIds []uint64 `protobuf:"varint,8,rep,packed,name=missing_node_ids,json=missingNodeIds,proto3" json:"missing_node_ids,omitempty"`
 	// No replica has survived, and node_id gets an empty one.
-	Empty         bool `protobuf:"varint,9,opt,name=empty,proto3" json:"empty,omitempty"`
+	Empty bool `protobuf:"varint,9,opt,name=empty,proto3" json:"empty,omitempty"`
+	// An upper bound for the entries of this log that an earlier recovery has given up. They return.
+	ReturningWrites *uint64 `protobuf:"varint,10,opt,name=returning_writes,json=returningWrites,proto3,oneof" json:"returning_writes,omitempty"`
+	// Set if metasrv knows the log of no in-sync replica, for example because their nodes were removed.
+	// Any number of writes may then be lost.
+	LossUnknown   *bool `protobuf:"varint,11,opt,name=loss_unknown,json=lossUnknown,proto3,oneof" json:"loss_unknown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -262,6 +269,20 @@ func (x *RegionRecovery) GetEmpty() bool {
 	return false
 }
 
+func (x *RegionRecovery) GetReturningWrites() uint64 {
+	if x != nil && x.ReturningWrites != nil {
+		return *x.ReturningWrites
+	}
+	return 0
+}
+
+func (x *RegionRecovery) GetLossUnknown() bool {
+	if x != nil && x.LossUnknown != nil {
+		return *x.LossUnknown
+	}
+	return false
+}
+
 var File_metasrv_v1_recovery_proto protoreflect.FileDescriptor
 
 const file_metasrv_v1_recovery_proto_rawDesc = "" +
@@ -276,7 +297,7 @@ const file_metasrv_v1_recovery_proto_rawDesc = "" +
 	"\x0erecreate_empty\x18\x04 \x01(\bR\rrecreateEmpty\"\x82\x01\n" +
 	"\x16RecoverRegionsResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x124\n" +
-	"\aregions\x18\x02 \x03(\v2\x1a.metasrv.v1.RegionRecoveryR\aregions\"\x9f\x02\n" +
+	"\aregions\x18\x02 \x03(\v2\x1a.metasrv.v1.RegionRecoveryR\aregions\"\x9d\x03\n" +
 	"\x0eRegionRecovery\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1c\n" +
 	"\trecovered\x18\x02 \x01(\bR\trecovered\x12\x1d\n" +
@@ -289,7 +310,12 @@ const file_metasrv_v1_recovery_proto_rawDesc = "" +
 	"\vlost_writes\x18\a \x01(\x04R\n" +
 	"lostWrites\x12(\n" +
 	"\x10missing_node_ids\x18\b \x03(\x04R\x0emissingNodeIds\x12\x14\n" +
-	"\x05empty\x18\t \x01(\bR\x05emptyB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"\x05empty\x18\t \x01(\bR\x05empty\x12.\n" +
+	"\x10returning_writes\x18\n" +
+	" \x01(\x04H\x00R\x0freturningWrites\x88\x01\x01\x12&\n" +
+	"\floss_unknown\x18\v \x01(\bH\x01R\vlossUnknown\x88\x01\x01B\x13\n" +
+	"\x11_returning_writesB\x0f\n" +
+	"\r_loss_unknownB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_recovery_proto_rawDescOnce sync.Once
@@ -328,6 +354,7 @@ func file_metasrv_v1_recovery_proto_init() {
 		return
 	}
 	file_metasrv_v1_header_proto_init()
+	file_metasrv_v1_recovery_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -170,6 +170,8 @@ const (
 	Ability_ABILITY_MIN_IN_SYNC Ability = 6
 	// The datanode has its regions in a shared store. See NodeInfo.shared_store_id.
 	Ability_ABILITY_SHARED_STORAGE Ability = 7
+	// The datanode knows ReplicaConfig.eligible. No table requires this ability.
+	Ability_ABILITY_ELIGIBLE_REPLICAS Ability = 8
 )
 
 // Enum value maps for Ability.
@@ -183,16 +185,18 @@ var (
 		5: "ABILITY_EXPRESSION_RULE",
 		6: "ABILITY_MIN_IN_SYNC",
 		7: "ABILITY_SHARED_STORAGE",
+		8: "ABILITY_ELIGIBLE_REPLICAS",
 	}
 	Ability_value = map[string]int32{
-		"ABILITY_UNSPECIFIED":     0,
-		"ABILITY_ALTER":           1,
-		"ABILITY_TTL":             2,
-		"ABILITY_REPARTITION":     3,
-		"ABILITY_TRUNCATE":        4,
-		"ABILITY_EXPRESSION_RULE": 5,
-		"ABILITY_MIN_IN_SYNC":     6,
-		"ABILITY_SHARED_STORAGE":  7,
+		"ABILITY_UNSPECIFIED":       0,
+		"ABILITY_ALTER":             1,
+		"ABILITY_TTL":               2,
+		"ABILITY_REPARTITION":       3,
+		"ABILITY_TRUNCATE":          4,
+		"ABILITY_EXPRESSION_RULE":   5,
+		"ABILITY_MIN_IN_SYNC":       6,
+		"ABILITY_SHARED_STORAGE":    7,
+		"ABILITY_ELIGIBLE_REPLICAS": 8,
 	}
 )
 
@@ -2484,7 +2488,7 @@ const file_metasrv_v1_table_proto_rawDesc = "" +
 	"\x17PARTITION_OPERATOR_LESS\x10\x03\x12$\n" +
 	" PARTITION_OPERATOR_LESS_OR_EQUAL\x10\x04\x12\x1e\n" +
 	"\x1aPARTITION_OPERATOR_GREATER\x10\x05\x12'\n" +
-	"#PARTITION_OPERATOR_GREATER_OR_EQUAL\x10\x06*\xc7\x01\n" +
+	"#PARTITION_OPERATOR_GREATER_OR_EQUAL\x10\x06*\xe6\x01\n" +
 	"\aAbility\x12\x17\n" +
 	"\x13ABILITY_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rABILITY_ALTER\x10\x01\x12\x0f\n" +
@@ -2493,7 +2497,8 @@ const file_metasrv_v1_table_proto_rawDesc = "" +
 	"\x10ABILITY_TRUNCATE\x10\x04\x12\x1b\n" +
 	"\x17ABILITY_EXPRESSION_RULE\x10\x05\x12\x17\n" +
 	"\x13ABILITY_MIN_IN_SYNC\x10\x06\x12\x1a\n" +
-	"\x16ABILITY_SHARED_STORAGE\x10\a*\xa9\x01\n" +
+	"\x16ABILITY_SHARED_STORAGE\x10\a\x12\x1d\n" +
+	"\x19ABILITY_ELIGIBLE_REPLICAS\x10\b*\xa9\x01\n" +
 	"\n" +
 	"TableState\x12\x1b\n" +
 	"\x17TABLE_STATE_UNSPECIFIED\x10\x00\x12\x18\n" +

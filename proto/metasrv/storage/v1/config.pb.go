@@ -50,8 +50,10 @@ type ClusterConfig struct {
 	ZoneFailover bool `protobuf:"varint,10,opt,name=zone_failover,json=zoneFailover,proto3" json:"zone_failover,omitempty"`
 	// The size of the state at which commands that add to it are refused. 0: none. Since version 5.
 	StateQuotaBytes uint64 `protobuf:"varint,11,opt,name=state_quota_bytes,json=stateQuotaBytes,proto3" json:"state_quota_bytes,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// See ReplicaRecord.eligible. Since version 6.
+	EligibleLeaderReplicas bool `protobuf:"varint,12,opt,name=eligible_leader_replicas,json=eligibleLeaderReplicas,proto3" json:"eligible_leader_replicas,omitempty"`
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
 }
 
 func (x *ClusterConfig) Reset() {
@@ -161,6 +163,13 @@ func (x *ClusterConfig) GetStateQuotaBytes() uint64 {
 	return 0
 }
 
+func (x *ClusterConfig) GetEligibleLeaderReplicas() bool {
+	if x != nil {
+		return x.EligibleLeaderReplicas
+	}
+	return false
+}
+
 // MaintenanceMode is set while metasrv must not move anything on its own.
 type MaintenanceMode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -233,6 +242,7 @@ type ConfigureCluster struct {
 	//	*ConfigureCluster_MinInSyncReplicas
 	//	*ConfigureCluster_ZoneFailover
 	//	*ConfigureCluster_StateQuotaBytes
+	//	*ConfigureCluster_EligibleLeaderReplicas
 	Change        isConfigureCluster_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -383,6 +393,15 @@ func (x *ConfigureCluster) GetStateQuotaBytes() uint64 {
 	return 0
 }
 
+func (x *ConfigureCluster) GetEligibleLeaderReplicas() bool {
+	if x != nil {
+		if x, ok := x.Change.(*ConfigureCluster_EligibleLeaderReplicas); ok {
+			return x.EligibleLeaderReplicas
+		}
+	}
+	return false
+}
+
 type isConfigureCluster_Change interface {
 	isConfigureCluster_Change()
 }
@@ -441,6 +460,11 @@ type ConfigureCluster_StateQuotaBytes struct {
 	StateQuotaBytes uint64 `protobuf:"varint,12,opt,name=state_quota_bytes,json=stateQuotaBytes,proto3,oneof"`
 }
 
+type ConfigureCluster_EligibleLeaderReplicas struct {
+	// Since version 6.
+	EligibleLeaderReplicas bool `protobuf:"varint,13,opt,name=eligible_leader_replicas,json=eligibleLeaderReplicas,proto3,oneof"`
+}
+
 func (*ConfigureCluster_BeginMaintenance) isConfigureCluster_Change() {}
 
 func (*ConfigureCluster_EndMaintenance) isConfigureCluster_Change() {}
@@ -464,6 +488,8 @@ func (*ConfigureCluster_MinInSyncReplicas) isConfigureCluster_Change() {}
 func (*ConfigureCluster_ZoneFailover) isConfigureCluster_Change() {}
 
 func (*ConfigureCluster_StateQuotaBytes) isConfigureCluster_Change() {}
+
+func (*ConfigureCluster_EligibleLeaderReplicas) isConfigureCluster_Change() {}
 
 // SettleLease records how much is left of the leases from before the lease was shortened.
 type SettleLease struct {
@@ -617,7 +643,7 @@ var File_metasrv_storage_v1_config_proto protoreflect.FileDescriptor
 
 const file_metasrv_storage_v1_config_proto_rawDesc = "" +
 	"\n" +
-	"\x1fmetasrv/storage/v1/config.proto\x12\x12metasrv.storage.v1\"\x89\x04\n" +
+	"\x1fmetasrv/storage/v1/config.proto\x12\x12metasrv.storage.v1\"\xc3\x04\n" +
 	"\rClusterConfig\x12E\n" +
 	"\vmaintenance\x18\x01 \x01(\v2#.metasrv.storage.v1.MaintenanceModeR\vmaintenance\x12,\n" +
 	"\x12max_failed_percent\x18\x02 \x01(\rR\x10maxFailedPercent\x12\x19\n" +
@@ -630,11 +656,12 @@ const file_metasrv_storage_v1_config_proto_rawDesc = "" +
 	"\x14min_in_sync_replicas\x18\t \x01(\rR\x11minInSyncReplicas\x12#\n" +
 	"\rzone_failover\x18\n" +
 	" \x01(\bR\fzoneFailover\x12*\n" +
-	"\x11state_quota_bytes\x18\v \x01(\x04R\x0fstateQuotaBytesB\x12\n" +
+	"\x11state_quota_bytes\x18\v \x01(\x04R\x0fstateQuotaBytes\x128\n" +
+	"\x18eligible_leader_replicas\x18\f \x01(\bR\x16eligibleLeaderReplicasB\x12\n" +
 	"\x10_repair_after_ms\"D\n" +
 	"\x0fMaintenanceMode\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x19\n" +
-	"\bsince_ms\x18\x02 \x01(\x03R\asinceMs\"\x99\x05\n" +
+	"\bsince_ms\x18\x02 \x01(\x03R\asinceMs\"\xd5\x05\n" +
 	"\x10ConfigureCluster\x12R\n" +
 	"\x11begin_maintenance\x18\x01 \x01(\v2#.metasrv.storage.v1.MaintenanceModeH\x00R\x10beginMaintenance\x12M\n" +
 	"\x0fend_maintenance\x18\x02 \x01(\v2\".metasrv.storage.v1.EndMaintenanceH\x00R\x0eendMaintenance\x12.\n" +
@@ -648,7 +675,8 @@ const file_metasrv_storage_v1_config_proto_rawDesc = "" +
 	"\x14min_in_sync_replicas\x18\n" +
 	" \x01(\rH\x00R\x11minInSyncReplicas\x12%\n" +
 	"\rzone_failover\x18\v \x01(\bH\x00R\fzoneFailover\x12,\n" +
-	"\x11state_quota_bytes\x18\f \x01(\x04H\x00R\x0fstateQuotaBytesB\b\n" +
+	"\x11state_quota_bytes\x18\f \x01(\x04H\x00R\x0fstateQuotaBytes\x12:\n" +
+	"\x18eligible_leader_replicas\x18\r \x01(\bH\x00R\x16eligibleLeaderReplicasB\b\n" +
 	"\x06change\"U\n" +
 	"\vSettleLease\x12#\n" +
 	"\rlease_changes\x18\x01 \x01(\x04R\fleaseChanges\x12!\n" +
@@ -711,6 +739,7 @@ func file_metasrv_storage_v1_config_proto_init() {
 		(*ConfigureCluster_MinInSyncReplicas)(nil),
 		(*ConfigureCluster_ZoneFailover)(nil),
 		(*ConfigureCluster_StateQuotaBytes)(nil),
+		(*ConfigureCluster_EligibleLeaderReplicas)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

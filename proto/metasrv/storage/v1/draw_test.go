@@ -86,8 +86,11 @@ func drawRoute(t *rapid.T) *storagepb.RouteRecord {
 			region.Replicas = append(region.Replicas, &storagepb.ReplicaRecord{
 				ReplicaId: number.Draw(t, "replica"), NodeId: number.Draw(t, "node"), PlannedIncarnation: number.Draw(t, "incarnation"),
 				InSync: rapid.Bool().Draw(t, "in sync"), Dropped: rapid.Bool().Draw(t, "dropped"),
-				Learner: rapid.Bool().Draw(t, "learner"), StorageGeneration: number.Draw(t, "generation"),
+				Learner: rapid.Bool().Draw(t, "learner"), StorageGeneration: number.Draw(t, "generation"), Eligible: rapid.Bool().Draw(t, "eligible"),
 			})
+		}
+		for range rapid.IntRange(0, 2).Draw(t, "epoch starts") {
+			region.EpochStarts = append(region.EpochStarts, &storagepb.EpochStart{LeaderEpoch: number.Draw(t, "epoch"), LogSequence: number.Draw(t, "start")})
 		}
 		m.Regions = append(m.Regions, region)
 	}

@@ -296,8 +296,10 @@ type RegionRecord struct {
 	// The last epoch whose election has given up acknowledged writes. The watermarks that replicas
 	// reached in earlier epochs don't count. Since cluster version 5.
 	RecoveredEpoch uint64 `protobuf:"varint,12,opt,name=recovered_epoch,json=recoveredEpoch,proto3" json:"recovered_epoch,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The latest elections, oldest first. Since cluster version 6.
+	EpochStarts   []*EpochStart `protobuf:"bytes,13,rep,name=epoch_starts,json=epochStarts,proto3" json:"epoch_starts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RegionRecord) Reset() {
@@ -414,6 +416,67 @@ func (x *RegionRecord) GetRecoveredEpoch() uint64 {
 	return 0
 }
 
+func (x *RegionRecord) GetEpochStarts() []*EpochStart {
+	if x != nil {
+		return x.EpochStarts
+	}
+	return nil
+}
+
+// EpochStart is a lower bound for the number of log entries that a new region leader has in common
+// with the leaders before it.
+type EpochStart struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	LeaderEpoch   uint64                 `protobuf:"varint,1,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
+	LogSequence   uint64                 `protobuf:"varint,2,opt,name=log_sequence,json=logSequence,proto3" json:"log_sequence,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EpochStart) Reset() {
+	*x = EpochStart{}
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EpochStart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EpochStart) ProtoMessage() {}
+
+func (x *EpochStart) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EpochStart.ProtoReflect.Descriptor instead.
+func (*EpochStart) Descriptor() ([]byte, []int) {
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *EpochStart) GetLeaderEpoch() uint64 {
+	if x != nil {
+		return x.LeaderEpoch
+	}
+	return 0
+}
+
+func (x *EpochStart) GetLogSequence() uint64 {
+	if x != nil {
+		return x.LogSequence
+	}
+	return 0
+}
+
 // ReplicaRecord is a copy of a region on a datanode.
 type ReplicaRecord struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -421,7 +484,7 @@ type ReplicaRecord struct {
 	NodeId    uint64                 `protobuf:"varint,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// Incarnation of the node that was chosen to create the replica.
 	PlannedIncarnation uint64 `protobuf:"varint,3,opt,name=planned_incarnation,json=plannedIncarnation,proto3" json:"planned_incarnation,omitempty"`
-	// True if the replica is in the committed in-sync set.
+	// True if the replica is in the committed in-sync set, or eligible. It has every acknowledged write.
 	InSync bool `protobuf:"varint,4,opt,name=in_sync,json=inSync,proto3" json:"in_sync,omitempty"`
 	// The node has confirmed that the replica is dropped. Only in tables that are ABORTING or
 	// DROPPING.
@@ -431,13 +494,17 @@ type ReplicaRecord struct {
 	// NodeRecord.storage_generation of the storage with the replica. The replica is lost while the
 	// node has another one.
 	StorageGeneration uint64 `protobuf:"varint,7,opt,name=storage_generation,json=storageGeneration,proto3" json:"storage_generation,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The replica has left an in-sync set that is now below its minimum. It doesn't count towards the
+	// minimum. But in_sync stays set, so the leader commits nothing without it, and it can be elected.
+	// Since cluster version 6.
+	Eligible      bool `protobuf:"varint,8,opt,name=eligible,proto3" json:"eligible,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReplicaRecord) Reset() {
 	*x = ReplicaRecord{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[2]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -449,7 +516,7 @@ func (x *ReplicaRecord) String() string {
 func (*ReplicaRecord) ProtoMessage() {}
 
 func (x *ReplicaRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[2]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -462,7 +529,7 @@ func (x *ReplicaRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaRecord.ProtoReflect.Descriptor instead.
 func (*ReplicaRecord) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{2}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ReplicaRecord) GetReplicaId() uint64 {
@@ -514,6 +581,13 @@ func (x *ReplicaRecord) GetStorageGeneration() uint64 {
 	return 0
 }
 
+func (x *ReplicaRecord) GetEligible() bool {
+	if x != nil {
+		return x.Eligible
+	}
+	return false
+}
+
 // CreateTable reserves a table with its regions and replicas.
 type CreateTable struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -542,7 +616,7 @@ type CreateTable struct {
 
 func (x *CreateTable) Reset() {
 	*x = CreateTable{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[3]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -554,7 +628,7 @@ func (x *CreateTable) String() string {
 func (*CreateTable) ProtoMessage() {}
 
 func (x *CreateTable) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[3]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -567,7 +641,7 @@ func (x *CreateTable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTable.ProtoReflect.Descriptor instead.
 func (*CreateTable) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{3}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *CreateTable) GetName() *v1.TableName {
@@ -673,7 +747,7 @@ type PlannedRegion struct {
 
 func (x *PlannedRegion) Reset() {
 	*x = PlannedRegion{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[4]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -685,7 +759,7 @@ func (x *PlannedRegion) String() string {
 func (*PlannedRegion) ProtoMessage() {}
 
 func (x *PlannedRegion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[4]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -698,7 +772,7 @@ func (x *PlannedRegion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedRegion.ProtoReflect.Descriptor instead.
 func (*PlannedRegion) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{4}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *PlannedRegion) GetPartition() *v1.Partition {
@@ -726,7 +800,7 @@ type PlannedReplica struct {
 
 func (x *PlannedReplica) Reset() {
 	*x = PlannedReplica{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[5]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -738,7 +812,7 @@ func (x *PlannedReplica) String() string {
 func (*PlannedReplica) ProtoMessage() {}
 
 func (x *PlannedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[5]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -751,7 +825,7 @@ func (x *PlannedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedReplica.ProtoReflect.Descriptor instead.
 func (*PlannedReplica) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{5}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *PlannedReplica) GetNodeId() uint64 {
@@ -782,7 +856,7 @@ type CommitTable struct {
 
 func (x *CommitTable) Reset() {
 	*x = CommitTable{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[6]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -794,7 +868,7 @@ func (x *CommitTable) String() string {
 func (*CommitTable) ProtoMessage() {}
 
 func (x *CommitTable) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[6]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -807,7 +881,7 @@ func (x *CommitTable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitTable.ProtoReflect.Descriptor instead.
 func (*CommitTable) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{6}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *CommitTable) GetTableId() uint64 {
@@ -851,7 +925,7 @@ type CommittedReplica struct {
 
 func (x *CommittedReplica) Reset() {
 	*x = CommittedReplica{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[7]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -863,7 +937,7 @@ func (x *CommittedReplica) String() string {
 func (*CommittedReplica) ProtoMessage() {}
 
 func (x *CommittedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[7]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -876,7 +950,7 @@ func (x *CommittedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommittedReplica.ProtoReflect.Descriptor instead.
 func (*CommittedReplica) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{7}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *CommittedReplica) GetRegionId() uint64 {
@@ -919,7 +993,7 @@ type AbortTable struct {
 
 func (x *AbortTable) Reset() {
 	*x = AbortTable{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[8]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -931,7 +1005,7 @@ func (x *AbortTable) String() string {
 func (*AbortTable) ProtoMessage() {}
 
 func (x *AbortTable) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[8]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -944,7 +1018,7 @@ func (x *AbortTable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortTable.ProtoReflect.Descriptor instead.
 func (*AbortTable) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{8}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AbortTable) GetTableId() uint64 {
@@ -984,7 +1058,7 @@ type DropTable struct {
 
 func (x *DropTable) Reset() {
 	*x = DropTable{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[9]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -996,7 +1070,7 @@ func (x *DropTable) String() string {
 func (*DropTable) ProtoMessage() {}
 
 func (x *DropTable) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[9]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1009,7 +1083,7 @@ func (x *DropTable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropTable.ProtoReflect.Descriptor instead.
 func (*DropTable) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{9}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DropTable) GetName() *v1.TableName {
@@ -1054,7 +1128,7 @@ type UndropTable struct {
 
 func (x *UndropTable) Reset() {
 	*x = UndropTable{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[10]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1066,7 +1140,7 @@ func (x *UndropTable) String() string {
 func (*UndropTable) ProtoMessage() {}
 
 func (x *UndropTable) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[10]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1079,7 +1153,7 @@ func (x *UndropTable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndropTable.ProtoReflect.Descriptor instead.
 func (*UndropTable) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{10}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *UndropTable) GetName() *v1.TableName {
@@ -1124,7 +1198,7 @@ type PurgeTable struct {
 
 func (x *PurgeTable) Reset() {
 	*x = PurgeTable{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[11]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1136,7 +1210,7 @@ func (x *PurgeTable) String() string {
 func (*PurgeTable) ProtoMessage() {}
 
 func (x *PurgeTable) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[11]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1149,7 +1223,7 @@ func (x *PurgeTable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeTable.ProtoReflect.Descriptor instead.
 func (*PurgeTable) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{11}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PurgeTable) GetName() *v1.TableName {
@@ -1193,7 +1267,7 @@ type ConfirmDropped struct {
 
 func (x *ConfirmDropped) Reset() {
 	*x = ConfirmDropped{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[12]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1205,7 +1279,7 @@ func (x *ConfirmDropped) String() string {
 func (*ConfirmDropped) ProtoMessage() {}
 
 func (x *ConfirmDropped) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[12]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1218,7 +1292,7 @@ func (x *ConfirmDropped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmDropped.ProtoReflect.Descriptor instead.
 func (*ConfirmDropped) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{12}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ConfirmDropped) GetNodeId() uint64 {
@@ -1268,7 +1342,7 @@ type NodeDrops struct {
 
 func (x *NodeDrops) Reset() {
 	*x = NodeDrops{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[13]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1280,7 +1354,7 @@ func (x *NodeDrops) String() string {
 func (*NodeDrops) ProtoMessage() {}
 
 func (x *NodeDrops) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[13]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1293,7 +1367,7 @@ func (x *NodeDrops) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeDrops.ProtoReflect.Descriptor instead.
 func (*NodeDrops) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{13}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *NodeDrops) GetNodeId() uint64 {
@@ -1327,7 +1401,7 @@ type ChangeRegions struct {
 
 func (x *ChangeRegions) Reset() {
 	*x = ChangeRegions{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[14]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1339,7 +1413,7 @@ func (x *ChangeRegions) String() string {
 func (*ChangeRegions) ProtoMessage() {}
 
 func (x *ChangeRegions) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[14]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1352,7 +1426,7 @@ func (x *ChangeRegions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRegions.ProtoReflect.Descriptor instead.
 func (*ChangeRegions) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{14}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ChangeRegions) GetChanges() []*RegionChange {
@@ -1386,7 +1460,7 @@ type RegionChange struct {
 
 func (x *RegionChange) Reset() {
 	*x = RegionChange{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[15]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1398,7 +1472,7 @@ func (x *RegionChange) String() string {
 func (*RegionChange) ProtoMessage() {}
 
 func (x *RegionChange) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[15]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1411,7 +1485,7 @@ func (x *RegionChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionChange.ProtoReflect.Descriptor instead.
 func (*RegionChange) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{15}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RegionChange) GetRegionId() uint64 {
@@ -1580,7 +1654,7 @@ type AnnounceAddresses struct {
 
 func (x *AnnounceAddresses) Reset() {
 	*x = AnnounceAddresses{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[16]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1592,7 +1666,7 @@ func (x *AnnounceAddresses) String() string {
 func (*AnnounceAddresses) ProtoMessage() {}
 
 func (x *AnnounceAddresses) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[16]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1605,7 +1679,7 @@ func (x *AnnounceAddresses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnnounceAddresses.ProtoReflect.Descriptor instead.
 func (*AnnounceAddresses) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{16}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{17}
 }
 
 // ElectReplica makes a replica the region leader with a new leader_epoch, and ends a demotion. The
@@ -1621,13 +1695,15 @@ type ElectReplica struct {
 	// The replica may lack acknowledged writes, whatever the table allows. All other replicas leave
 	// the in-sync set. Since version 5.
 	AcceptDataLoss bool `protobuf:"varint,4,opt,name=accept_data_loss,json=acceptDataLoss,proto3" json:"accept_data_loss,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The end of the log that the replica has last reported. Since version 6.
+	LogEnd        *LogEnd `protobuf:"bytes,5,opt,name=log_end,json=logEnd,proto3" json:"log_end,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ElectReplica) Reset() {
 	*x = ElectReplica{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[17]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1639,7 +1715,7 @@ func (x *ElectReplica) String() string {
 func (*ElectReplica) ProtoMessage() {}
 
 func (x *ElectReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[17]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1652,7 +1728,7 @@ func (x *ElectReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectReplica.ProtoReflect.Descriptor instead.
 func (*ElectReplica) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{17}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ElectReplica) GetReplicaId() uint64 {
@@ -1683,6 +1759,66 @@ func (x *ElectReplica) GetAcceptDataLoss() bool {
 	return false
 }
 
+func (x *ElectReplica) GetLogEnd() *LogEnd {
+	if x != nil {
+		return x.LogEnd
+	}
+	return nil
+}
+
+// LogEnd is the position of the last entry of a log.
+type LogEnd struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Epoch         uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Sequence      uint64                 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LogEnd) Reset() {
+	*x = LogEnd{}
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LogEnd) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LogEnd) ProtoMessage() {}
+
+func (x *LogEnd) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LogEnd.ProtoReflect.Descriptor instead.
+func (*LogEnd) Descriptor() ([]byte, []int) {
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *LogEnd) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *LogEnd) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
+}
+
 // BeginDemotion begins a handover. Nobody gets a lease for the region until a replica is elected.
 type BeginDemotion struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1692,7 +1828,7 @@ type BeginDemotion struct {
 
 func (x *BeginDemotion) Reset() {
 	*x = BeginDemotion{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[18]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1704,7 +1840,7 @@ func (x *BeginDemotion) String() string {
 func (*BeginDemotion) ProtoMessage() {}
 
 func (x *BeginDemotion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[18]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1717,11 +1853,15 @@ func (x *BeginDemotion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginDemotion.ProtoReflect.Descriptor instead.
 func (*BeginDemotion) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{18}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{20}
 }
 
 // SetInSync replaces the in-sync set. The region leader must stay in it. A learner that enters it
 // becomes a follower.
+//
+// With ClusterConfig.eligible_leader_replicas, a replica that leaves a set below its minimum becomes
+// eligible. The region leader lists an eligible replica to add it to the set again. metasrv lists an
+// eligible replica to keep it eligible.
 type SetInSync struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	ReplicaIds []uint64               `protobuf:"varint,1,rep,packed,name=replica_ids,json=replicaIds,proto3" json:"replica_ids,omitempty"`
@@ -1735,7 +1875,7 @@ type SetInSync struct {
 
 func (x *SetInSync) Reset() {
 	*x = SetInSync{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[19]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1747,7 +1887,7 @@ func (x *SetInSync) String() string {
 func (*SetInSync) ProtoMessage() {}
 
 func (x *SetInSync) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[19]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1760,7 +1900,7 @@ func (x *SetInSync) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetInSync.ProtoReflect.Descriptor instead.
 func (*SetInSync) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{19}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SetInSync) GetReplicaIds() []uint64 {
@@ -1796,7 +1936,7 @@ type AddReplica struct {
 
 func (x *AddReplica) Reset() {
 	*x = AddReplica{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[20]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1808,7 +1948,7 @@ func (x *AddReplica) String() string {
 func (*AddReplica) ProtoMessage() {}
 
 func (x *AddReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[20]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1821,7 +1961,7 @@ func (x *AddReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddReplica.ProtoReflect.Descriptor instead.
 func (*AddReplica) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{20}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *AddReplica) GetNodeId() uint64 {
@@ -1852,7 +1992,7 @@ type RemoveReplica struct {
 
 func (x *RemoveReplica) Reset() {
 	*x = RemoveReplica{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[21]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1864,7 +2004,7 @@ func (x *RemoveReplica) String() string {
 func (*RemoveReplica) ProtoMessage() {}
 
 func (x *RemoveReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[21]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1877,7 +2017,7 @@ func (x *RemoveReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveReplica.ProtoReflect.Descriptor instead.
 func (*RemoveReplica) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{21}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RemoveReplica) GetReplicaId() uint64 {
@@ -1916,7 +2056,7 @@ type RegionChangeResult struct {
 
 func (x *RegionChangeResult) Reset() {
 	*x = RegionChangeResult{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[22]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1928,7 +2068,7 @@ func (x *RegionChangeResult) String() string {
 func (*RegionChangeResult) ProtoMessage() {}
 
 func (x *RegionChangeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[22]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1941,7 +2081,7 @@ func (x *RegionChangeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionChangeResult.ProtoReflect.Descriptor instead.
 func (*RegionChangeResult) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{22}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RegionChangeResult) GetRefusal() *Refusal {
@@ -1975,7 +2115,7 @@ type ChangeRegionsResult struct {
 
 func (x *ChangeRegionsResult) Reset() {
 	*x = ChangeRegionsResult{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[23]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1987,7 +2127,7 @@ func (x *ChangeRegionsResult) String() string {
 func (*ChangeRegionsResult) ProtoMessage() {}
 
 func (x *ChangeRegionsResult) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[23]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2000,7 +2140,7 @@ func (x *ChangeRegionsResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRegionsResult.ProtoReflect.Descriptor instead.
 func (*ChangeRegionsResult) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{23}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ChangeRegionsResult) GetResults() []*RegionChangeResult {
@@ -2026,7 +2166,7 @@ type Repartition struct {
 
 func (x *Repartition) Reset() {
 	*x = Repartition{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[24]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2038,7 +2178,7 @@ func (x *Repartition) String() string {
 func (*Repartition) ProtoMessage() {}
 
 func (x *Repartition) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[24]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2051,7 +2191,7 @@ func (x *Repartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repartition.ProtoReflect.Descriptor instead.
 func (*Repartition) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{24}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Repartition) GetTableId() uint64 {
@@ -2101,7 +2241,7 @@ type RepartitionChange struct {
 
 func (x *RepartitionChange) Reset() {
 	*x = RepartitionChange{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[25]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2113,7 +2253,7 @@ func (x *RepartitionChange) String() string {
 func (*RepartitionChange) ProtoMessage() {}
 
 func (x *RepartitionChange) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[25]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2126,7 +2266,7 @@ func (x *RepartitionChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepartitionChange.ProtoReflect.Descriptor instead.
 func (*RepartitionChange) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{25}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RepartitionChange) GetAction() RepartitionAction {
@@ -2161,7 +2301,7 @@ type SealedRegion struct {
 
 func (x *SealedRegion) Reset() {
 	*x = SealedRegion{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[26]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2173,7 +2313,7 @@ func (x *SealedRegion) String() string {
 func (*SealedRegion) ProtoMessage() {}
 
 func (x *SealedRegion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[26]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2186,7 +2326,7 @@ func (x *SealedRegion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedRegion.ProtoReflect.Descriptor instead.
 func (*SealedRegion) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{26}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SealedRegion) GetRegionId() uint64 {
@@ -2242,7 +2382,7 @@ type DroppedReplica struct {
 
 func (x *DroppedReplica) Reset() {
 	*x = DroppedReplica{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[27]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2254,7 +2394,7 @@ func (x *DroppedReplica) String() string {
 func (*DroppedReplica) ProtoMessage() {}
 
 func (x *DroppedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[27]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2267,7 +2407,7 @@ func (x *DroppedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DroppedReplica.ProtoReflect.Descriptor instead.
 func (*DroppedReplica) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{27}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *DroppedReplica) GetRegionId() uint64 {
@@ -2295,7 +2435,7 @@ type TableResult struct {
 
 func (x *TableResult) Reset() {
 	*x = TableResult{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[28]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2307,7 +2447,7 @@ func (x *TableResult) String() string {
 func (*TableResult) ProtoMessage() {}
 
 func (x *TableResult) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[28]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2320,7 +2460,7 @@ func (x *TableResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableResult.ProtoReflect.Descriptor instead.
 func (*TableResult) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{28}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *TableResult) GetTable() *TableRecord {
@@ -2348,7 +2488,7 @@ type ForksRecord struct {
 
 func (x *ForksRecord) Reset() {
 	*x = ForksRecord{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[29]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2360,7 +2500,7 @@ func (x *ForksRecord) String() string {
 func (*ForksRecord) ProtoMessage() {}
 
 func (x *ForksRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[29]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2373,7 +2513,7 @@ func (x *ForksRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForksRecord.ProtoReflect.Descriptor instead.
 func (*ForksRecord) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{29}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ForksRecord) GetRegionId() uint64 {
@@ -2401,7 +2541,7 @@ type ApplyMinInSyncDefault struct {
 
 func (x *ApplyMinInSyncDefault) Reset() {
 	*x = ApplyMinInSyncDefault{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[30]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2413,7 +2553,7 @@ func (x *ApplyMinInSyncDefault) String() string {
 func (*ApplyMinInSyncDefault) ProtoMessage() {}
 
 func (x *ApplyMinInSyncDefault) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[30]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2426,7 +2566,7 @@ func (x *ApplyMinInSyncDefault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyMinInSyncDefault.ProtoReflect.Descriptor instead.
 func (*ApplyMinInSyncDefault) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{30}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ApplyMinInSyncDefault) GetTableIds() []uint64 {
@@ -2453,7 +2593,7 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	" \x01(\rR\x10nextRegionNumber\x12/\n" +
 	"\x14min_in_sync_replicas\x18\v \x01(\rR\x11minInSyncReplicas\x124\n" +
 	"\x17min_in_sync_is_explicit\x18\f \x01(\bR\x13minInSyncIsExplicit\x12&\n" +
-	"\x0fshared_store_id\x18\r \x01(\x04R\rsharedStoreId\"\x88\x04\n" +
+	"\x0fshared_store_id\x18\r \x01(\x04R\rsharedStoreId\"\xcb\x04\n" +
 	"\fRegionRecord\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12)\n" +
 	"\x10partition_number\x18\x02 \x01(\rR\x0fpartitionNumber\x123\n" +
@@ -2467,7 +2607,12 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\x0fwatermark_epoch\x18\n" +
 	" \x01(\x04R\x0ewatermarkEpoch\x12-\n" +
 	"\x12watermark_sequence\x18\v \x01(\x04R\x11watermarkSequence\x12'\n" +
-	"\x0frecovered_epoch\x18\f \x01(\x04R\x0erecoveredEpoch\"\xf4\x01\n" +
+	"\x0frecovered_epoch\x18\f \x01(\x04R\x0erecoveredEpoch\x12A\n" +
+	"\fepoch_starts\x18\r \x03(\v2\x1e.metasrv.storage.v1.EpochStartR\vepochStarts\"R\n" +
+	"\n" +
+	"EpochStart\x12!\n" +
+	"\fleader_epoch\x18\x01 \x01(\x04R\vleaderEpoch\x12!\n" +
+	"\flog_sequence\x18\x02 \x01(\x04R\vlogSequence\"\x90\x02\n" +
 	"\rReplicaRecord\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12\x17\n" +
@@ -2476,7 +2621,8 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\ain_sync\x18\x04 \x01(\bR\x06inSync\x12\x18\n" +
 	"\adropped\x18\x05 \x01(\bR\adropped\x12\x18\n" +
 	"\alearner\x18\x06 \x01(\bR\alearner\x12-\n" +
-	"\x12storage_generation\x18\a \x01(\x04R\x11storageGeneration\"\xb8\x04\n" +
+	"\x12storage_generation\x18\a \x01(\x04R\x11storageGeneration\x12\x1a\n" +
+	"\beligible\x18\b \x01(\bR\beligible\"\xb8\x04\n" +
 	"\vCreateTable\x12)\n" +
 	"\x04name\x18\x01 \x01(\v2\x15.metasrv.v1.TableNameR\x04name\x12/\n" +
 	"\x06schema\x18\x02 \x01(\v2\x17.metasrv.v1.TableSchemaR\x06schema\x12@\n" +
@@ -2561,13 +2707,17 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	" \x01(\v2\x1e.metasrv.storage.v1.AddReplicaH\x00R\brecreate\x12<\n" +
 	"\breassign\x18\v \x01(\v2\x1e.metasrv.storage.v1.AddReplicaH\x00R\breassignB\b\n" +
 	"\x06change\"\x13\n" +
-	"\x11AnnounceAddresses\"\x9f\x01\n" +
+	"\x11AnnounceAddresses\"\xd4\x01\n" +
 	"\fElectReplica\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12,\n" +
 	"\x12failed_replica_ids\x18\x02 \x03(\x04R\x10failedReplicaIds\x12\x18\n" +
 	"\aunclean\x18\x03 \x01(\bR\aunclean\x12(\n" +
-	"\x10accept_data_loss\x18\x04 \x01(\bR\x0eacceptDataLoss\"\x0f\n" +
+	"\x10accept_data_loss\x18\x04 \x01(\bR\x0eacceptDataLoss\x123\n" +
+	"\alog_end\x18\x05 \x01(\v2\x1a.metasrv.storage.v1.LogEndR\x06logEnd\":\n" +
+	"\x06LogEnd\x12\x14\n" +
+	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x1a\n" +
+	"\bsequence\x18\x02 \x01(\x04R\bsequence\"\x0f\n" +
 	"\rBeginDemotion\"t\n" +
 	"\tSetInSync\x12\x1f\n" +
 	"\vreplica_ids\x18\x01 \x03(\x04R\n" +
@@ -2644,99 +2794,103 @@ func file_metasrv_storage_v1_router_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_storage_v1_router_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_metasrv_storage_v1_router_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_metasrv_storage_v1_router_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_metasrv_storage_v1_router_proto_goTypes = []any{
 	(RepartitionKind)(0),          // 0: metasrv.storage.v1.RepartitionKind
 	(RepartitionAction)(0),        // 1: metasrv.storage.v1.RepartitionAction
 	(*RouteRecord)(nil),           // 2: metasrv.storage.v1.RouteRecord
 	(*RegionRecord)(nil),          // 3: metasrv.storage.v1.RegionRecord
-	(*ReplicaRecord)(nil),         // 4: metasrv.storage.v1.ReplicaRecord
-	(*CreateTable)(nil),           // 5: metasrv.storage.v1.CreateTable
-	(*PlannedRegion)(nil),         // 6: metasrv.storage.v1.PlannedRegion
-	(*PlannedReplica)(nil),        // 7: metasrv.storage.v1.PlannedReplica
-	(*CommitTable)(nil),           // 8: metasrv.storage.v1.CommitTable
-	(*CommittedReplica)(nil),      // 9: metasrv.storage.v1.CommittedReplica
-	(*AbortTable)(nil),            // 10: metasrv.storage.v1.AbortTable
-	(*DropTable)(nil),             // 11: metasrv.storage.v1.DropTable
-	(*UndropTable)(nil),           // 12: metasrv.storage.v1.UndropTable
-	(*PurgeTable)(nil),            // 13: metasrv.storage.v1.PurgeTable
-	(*ConfirmDropped)(nil),        // 14: metasrv.storage.v1.ConfirmDropped
-	(*NodeDrops)(nil),             // 15: metasrv.storage.v1.NodeDrops
-	(*ChangeRegions)(nil),         // 16: metasrv.storage.v1.ChangeRegions
-	(*RegionChange)(nil),          // 17: metasrv.storage.v1.RegionChange
-	(*AnnounceAddresses)(nil),     // 18: metasrv.storage.v1.AnnounceAddresses
-	(*ElectReplica)(nil),          // 19: metasrv.storage.v1.ElectReplica
-	(*BeginDemotion)(nil),         // 20: metasrv.storage.v1.BeginDemotion
-	(*SetInSync)(nil),             // 21: metasrv.storage.v1.SetInSync
-	(*AddReplica)(nil),            // 22: metasrv.storage.v1.AddReplica
-	(*RemoveReplica)(nil),         // 23: metasrv.storage.v1.RemoveReplica
-	(*RegionChangeResult)(nil),    // 24: metasrv.storage.v1.RegionChangeResult
-	(*ChangeRegionsResult)(nil),   // 25: metasrv.storage.v1.ChangeRegionsResult
-	(*Repartition)(nil),           // 26: metasrv.storage.v1.Repartition
-	(*RepartitionChange)(nil),     // 27: metasrv.storage.v1.RepartitionChange
-	(*SealedRegion)(nil),          // 28: metasrv.storage.v1.SealedRegion
-	(*DroppedReplica)(nil),        // 29: metasrv.storage.v1.DroppedReplica
-	(*TableResult)(nil),           // 30: metasrv.storage.v1.TableResult
-	(*ForksRecord)(nil),           // 31: metasrv.storage.v1.ForksRecord
-	(*ApplyMinInSyncDefault)(nil), // 32: metasrv.storage.v1.ApplyMinInSyncDefault
-	(v1.StorageKind)(0),           // 33: metasrv.v1.StorageKind
-	(v1.Ability)(0),               // 34: metasrv.v1.Ability
-	(*v1.Partition)(nil),          // 35: metasrv.v1.Partition
-	(*v1.Lineage)(nil),            // 36: metasrv.v1.Lineage
-	(*v1.TableName)(nil),          // 37: metasrv.v1.TableName
-	(*v1.TableSchema)(nil),        // 38: metasrv.v1.TableSchema
-	(*v1.PartitionRule)(nil),      // 39: metasrv.v1.PartitionRule
-	(*v1.Fork)(nil),               // 40: metasrv.v1.Fork
-	(*Refusal)(nil),               // 41: metasrv.storage.v1.Refusal
-	(*v1.RangeBound)(nil),         // 42: metasrv.v1.RangeBound
-	(*TableRecord)(nil),           // 43: metasrv.storage.v1.TableRecord
+	(*EpochStart)(nil),            // 4: metasrv.storage.v1.EpochStart
+	(*ReplicaRecord)(nil),         // 5: metasrv.storage.v1.ReplicaRecord
+	(*CreateTable)(nil),           // 6: metasrv.storage.v1.CreateTable
+	(*PlannedRegion)(nil),         // 7: metasrv.storage.v1.PlannedRegion
+	(*PlannedReplica)(nil),        // 8: metasrv.storage.v1.PlannedReplica
+	(*CommitTable)(nil),           // 9: metasrv.storage.v1.CommitTable
+	(*CommittedReplica)(nil),      // 10: metasrv.storage.v1.CommittedReplica
+	(*AbortTable)(nil),            // 11: metasrv.storage.v1.AbortTable
+	(*DropTable)(nil),             // 12: metasrv.storage.v1.DropTable
+	(*UndropTable)(nil),           // 13: metasrv.storage.v1.UndropTable
+	(*PurgeTable)(nil),            // 14: metasrv.storage.v1.PurgeTable
+	(*ConfirmDropped)(nil),        // 15: metasrv.storage.v1.ConfirmDropped
+	(*NodeDrops)(nil),             // 16: metasrv.storage.v1.NodeDrops
+	(*ChangeRegions)(nil),         // 17: metasrv.storage.v1.ChangeRegions
+	(*RegionChange)(nil),          // 18: metasrv.storage.v1.RegionChange
+	(*AnnounceAddresses)(nil),     // 19: metasrv.storage.v1.AnnounceAddresses
+	(*ElectReplica)(nil),          // 20: metasrv.storage.v1.ElectReplica
+	(*LogEnd)(nil),                // 21: metasrv.storage.v1.LogEnd
+	(*BeginDemotion)(nil),         // 22: metasrv.storage.v1.BeginDemotion
+	(*SetInSync)(nil),             // 23: metasrv.storage.v1.SetInSync
+	(*AddReplica)(nil),            // 24: metasrv.storage.v1.AddReplica
+	(*RemoveReplica)(nil),         // 25: metasrv.storage.v1.RemoveReplica
+	(*RegionChangeResult)(nil),    // 26: metasrv.storage.v1.RegionChangeResult
+	(*ChangeRegionsResult)(nil),   // 27: metasrv.storage.v1.ChangeRegionsResult
+	(*Repartition)(nil),           // 28: metasrv.storage.v1.Repartition
+	(*RepartitionChange)(nil),     // 29: metasrv.storage.v1.RepartitionChange
+	(*SealedRegion)(nil),          // 30: metasrv.storage.v1.SealedRegion
+	(*DroppedReplica)(nil),        // 31: metasrv.storage.v1.DroppedReplica
+	(*TableResult)(nil),           // 32: metasrv.storage.v1.TableResult
+	(*ForksRecord)(nil),           // 33: metasrv.storage.v1.ForksRecord
+	(*ApplyMinInSyncDefault)(nil), // 34: metasrv.storage.v1.ApplyMinInSyncDefault
+	(v1.StorageKind)(0),           // 35: metasrv.v1.StorageKind
+	(v1.Ability)(0),               // 36: metasrv.v1.Ability
+	(*v1.Partition)(nil),          // 37: metasrv.v1.Partition
+	(*v1.Lineage)(nil),            // 38: metasrv.v1.Lineage
+	(*v1.TableName)(nil),          // 39: metasrv.v1.TableName
+	(*v1.TableSchema)(nil),        // 40: metasrv.v1.TableSchema
+	(*v1.PartitionRule)(nil),      // 41: metasrv.v1.PartitionRule
+	(*v1.Fork)(nil),               // 42: metasrv.v1.Fork
+	(*Refusal)(nil),               // 43: metasrv.storage.v1.Refusal
+	(*v1.RangeBound)(nil),         // 44: metasrv.v1.RangeBound
+	(*TableRecord)(nil),           // 45: metasrv.storage.v1.TableRecord
 }
 var file_metasrv_storage_v1_router_proto_depIdxs = []int32{
 	3,  // 0: metasrv.storage.v1.RouteRecord.regions:type_name -> metasrv.storage.v1.RegionRecord
-	33, // 1: metasrv.storage.v1.RouteRecord.storage:type_name -> metasrv.v1.StorageKind
-	34, // 2: metasrv.storage.v1.RouteRecord.required_abilities:type_name -> metasrv.v1.Ability
-	35, // 3: metasrv.storage.v1.RegionRecord.partition:type_name -> metasrv.v1.Partition
-	4,  // 4: metasrv.storage.v1.RegionRecord.replicas:type_name -> metasrv.storage.v1.ReplicaRecord
-	36, // 5: metasrv.storage.v1.RegionRecord.lineage:type_name -> metasrv.v1.Lineage
-	37, // 6: metasrv.storage.v1.CreateTable.name:type_name -> metasrv.v1.TableName
-	38, // 7: metasrv.storage.v1.CreateTable.schema:type_name -> metasrv.v1.TableSchema
-	39, // 8: metasrv.storage.v1.CreateTable.partition_rule:type_name -> metasrv.v1.PartitionRule
-	6,  // 9: metasrv.storage.v1.CreateTable.regions:type_name -> metasrv.storage.v1.PlannedRegion
-	35, // 10: metasrv.storage.v1.PlannedRegion.partition:type_name -> metasrv.v1.Partition
-	7,  // 11: metasrv.storage.v1.PlannedRegion.replicas:type_name -> metasrv.storage.v1.PlannedReplica
-	38, // 12: metasrv.storage.v1.CommitTable.schema:type_name -> metasrv.v1.TableSchema
-	9,  // 13: metasrv.storage.v1.CommitTable.replicas:type_name -> metasrv.storage.v1.CommittedReplica
-	37, // 14: metasrv.storage.v1.DropTable.name:type_name -> metasrv.v1.TableName
-	37, // 15: metasrv.storage.v1.UndropTable.name:type_name -> metasrv.v1.TableName
-	37, // 16: metasrv.storage.v1.PurgeTable.name:type_name -> metasrv.v1.TableName
-	29, // 17: metasrv.storage.v1.ConfirmDropped.replicas:type_name -> metasrv.storage.v1.DroppedReplica
-	15, // 18: metasrv.storage.v1.ConfirmDropped.nodes:type_name -> metasrv.storage.v1.NodeDrops
-	29, // 19: metasrv.storage.v1.NodeDrops.replicas:type_name -> metasrv.storage.v1.DroppedReplica
-	17, // 20: metasrv.storage.v1.ChangeRegions.changes:type_name -> metasrv.storage.v1.RegionChange
-	19, // 21: metasrv.storage.v1.RegionChange.elect:type_name -> metasrv.storage.v1.ElectReplica
-	20, // 22: metasrv.storage.v1.RegionChange.begin_demotion:type_name -> metasrv.storage.v1.BeginDemotion
-	21, // 23: metasrv.storage.v1.RegionChange.set_in_sync:type_name -> metasrv.storage.v1.SetInSync
-	22, // 24: metasrv.storage.v1.RegionChange.add_replica:type_name -> metasrv.storage.v1.AddReplica
-	23, // 25: metasrv.storage.v1.RegionChange.remove_replica:type_name -> metasrv.storage.v1.RemoveReplica
-	18, // 26: metasrv.storage.v1.RegionChange.announce_addresses:type_name -> metasrv.storage.v1.AnnounceAddresses
-	22, // 27: metasrv.storage.v1.RegionChange.recreate:type_name -> metasrv.storage.v1.AddReplica
-	22, // 28: metasrv.storage.v1.RegionChange.reassign:type_name -> metasrv.storage.v1.AddReplica
-	40, // 29: metasrv.storage.v1.SetInSync.fork:type_name -> metasrv.v1.Fork
-	41, // 30: metasrv.storage.v1.RegionChangeResult.refusal:type_name -> metasrv.storage.v1.Refusal
-	3,  // 31: metasrv.storage.v1.RegionChangeResult.region:type_name -> metasrv.storage.v1.RegionRecord
-	24, // 32: metasrv.storage.v1.ChangeRegionsResult.results:type_name -> metasrv.storage.v1.RegionChangeResult
-	0,  // 33: metasrv.storage.v1.Repartition.kind:type_name -> metasrv.storage.v1.RepartitionKind
-	42, // 34: metasrv.storage.v1.Repartition.at:type_name -> metasrv.v1.RangeBound
-	1,  // 35: metasrv.storage.v1.RepartitionChange.action:type_name -> metasrv.storage.v1.RepartitionAction
-	28, // 36: metasrv.storage.v1.RepartitionChange.sources:type_name -> metasrv.storage.v1.SealedRegion
-	43, // 37: metasrv.storage.v1.TableResult.table:type_name -> metasrv.storage.v1.TableRecord
-	2,  // 38: metasrv.storage.v1.TableResult.route:type_name -> metasrv.storage.v1.RouteRecord
-	40, // 39: metasrv.storage.v1.ForksRecord.forks:type_name -> metasrv.v1.Fork
-	40, // [40:40] is the sub-list for method output_type
-	40, // [40:40] is the sub-list for method input_type
-	40, // [40:40] is the sub-list for extension type_name
-	40, // [40:40] is the sub-list for extension extendee
-	0,  // [0:40] is the sub-list for field type_name
+	35, // 1: metasrv.storage.v1.RouteRecord.storage:type_name -> metasrv.v1.StorageKind
+	36, // 2: metasrv.storage.v1.RouteRecord.required_abilities:type_name -> metasrv.v1.Ability
+	37, // 3: metasrv.storage.v1.RegionRecord.partition:type_name -> metasrv.v1.Partition
+	5,  // 4: metasrv.storage.v1.RegionRecord.replicas:type_name -> metasrv.storage.v1.ReplicaRecord
+	38, // 5: metasrv.storage.v1.RegionRecord.lineage:type_name -> metasrv.v1.Lineage
+	4,  // 6: metasrv.storage.v1.RegionRecord.epoch_starts:type_name -> metasrv.storage.v1.EpochStart
+	39, // 7: metasrv.storage.v1.CreateTable.name:type_name -> metasrv.v1.TableName
+	40, // 8: metasrv.storage.v1.CreateTable.schema:type_name -> metasrv.v1.TableSchema
+	41, // 9: metasrv.storage.v1.CreateTable.partition_rule:type_name -> metasrv.v1.PartitionRule
+	7,  // 10: metasrv.storage.v1.CreateTable.regions:type_name -> metasrv.storage.v1.PlannedRegion
+	37, // 11: metasrv.storage.v1.PlannedRegion.partition:type_name -> metasrv.v1.Partition
+	8,  // 12: metasrv.storage.v1.PlannedRegion.replicas:type_name -> metasrv.storage.v1.PlannedReplica
+	40, // 13: metasrv.storage.v1.CommitTable.schema:type_name -> metasrv.v1.TableSchema
+	10, // 14: metasrv.storage.v1.CommitTable.replicas:type_name -> metasrv.storage.v1.CommittedReplica
+	39, // 15: metasrv.storage.v1.DropTable.name:type_name -> metasrv.v1.TableName
+	39, // 16: metasrv.storage.v1.UndropTable.name:type_name -> metasrv.v1.TableName
+	39, // 17: metasrv.storage.v1.PurgeTable.name:type_name -> metasrv.v1.TableName
+	31, // 18: metasrv.storage.v1.ConfirmDropped.replicas:type_name -> metasrv.storage.v1.DroppedReplica
+	16, // 19: metasrv.storage.v1.ConfirmDropped.nodes:type_name -> metasrv.storage.v1.NodeDrops
+	31, // 20: metasrv.storage.v1.NodeDrops.replicas:type_name -> metasrv.storage.v1.DroppedReplica
+	18, // 21: metasrv.storage.v1.ChangeRegions.changes:type_name -> metasrv.storage.v1.RegionChange
+	20, // 22: metasrv.storage.v1.RegionChange.elect:type_name -> metasrv.storage.v1.ElectReplica
+	22, // 23: metasrv.storage.v1.RegionChange.begin_demotion:type_name -> metasrv.storage.v1.BeginDemotion
+	23, // 24: metasrv.storage.v1.RegionChange.set_in_sync:type_name -> metasrv.storage.v1.SetInSync
+	24, // 25: metasrv.storage.v1.RegionChange.add_replica:type_name -> metasrv.storage.v1.AddReplica
+	25, // 26: metasrv.storage.v1.RegionChange.remove_replica:type_name -> metasrv.storage.v1.RemoveReplica
+	19, // 27: metasrv.storage.v1.RegionChange.announce_addresses:type_name -> metasrv.storage.v1.AnnounceAddresses
+	24, // 28: metasrv.storage.v1.RegionChange.recreate:type_name -> metasrv.storage.v1.AddReplica
+	24, // 29: metasrv.storage.v1.RegionChange.reassign:type_name -> metasrv.storage.v1.AddReplica
+	21, // 30: metasrv.storage.v1.ElectReplica.log_end:type_name -> metasrv.storage.v1.LogEnd
+	42, // 31: metasrv.storage.v1.SetInSync.fork:type_name -> metasrv.v1.Fork
+	43, // 32: metasrv.storage.v1.RegionChangeResult.refusal:type_name -> metasrv.storage.v1.Refusal
+	3,  // 33: metasrv.storage.v1.RegionChangeResult.region:type_name -> metasrv.storage.v1.RegionRecord
+	26, // 34: metasrv.storage.v1.ChangeRegionsResult.results:type_name -> metasrv.storage.v1.RegionChangeResult
+	0,  // 35: metasrv.storage.v1.Repartition.kind:type_name -> metasrv.storage.v1.RepartitionKind
+	44, // 36: metasrv.storage.v1.Repartition.at:type_name -> metasrv.v1.RangeBound
+	1,  // 37: metasrv.storage.v1.RepartitionChange.action:type_name -> metasrv.storage.v1.RepartitionAction
+	30, // 38: metasrv.storage.v1.RepartitionChange.sources:type_name -> metasrv.storage.v1.SealedRegion
+	45, // 39: metasrv.storage.v1.TableResult.table:type_name -> metasrv.storage.v1.TableRecord
+	2,  // 40: metasrv.storage.v1.TableResult.route:type_name -> metasrv.storage.v1.RouteRecord
+	42, // 41: metasrv.storage.v1.ForksRecord.forks:type_name -> metasrv.v1.Fork
+	42, // [42:42] is the sub-list for method output_type
+	42, // [42:42] is the sub-list for method input_type
+	42, // [42:42] is the sub-list for extension type_name
+	42, // [42:42] is the sub-list for extension extendee
+	0,  // [0:42] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_storage_v1_router_proto_init() }
@@ -2746,7 +2900,7 @@ func file_metasrv_storage_v1_router_proto_init() {
 	}
 	file_metasrv_storage_v1_catalog_proto_init()
 	file_metasrv_storage_v1_entry_proto_init()
-	file_metasrv_storage_v1_router_proto_msgTypes[15].OneofWrappers = []any{
+	file_metasrv_storage_v1_router_proto_msgTypes[16].OneofWrappers = []any{
 		(*RegionChange_Elect)(nil),
 		(*RegionChange_BeginDemotion)(nil),
 		(*RegionChange_SetInSync)(nil),
@@ -2762,7 +2916,7 @@ func file_metasrv_storage_v1_router_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_storage_v1_router_proto_rawDesc), len(file_metasrv_storage_v1_router_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   31,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

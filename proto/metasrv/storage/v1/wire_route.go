@@ -52,13 +52,23 @@ func (m *RegionRecord) size() (s wire.Sizer) {
 	s.Varint(m.WatermarkEpoch)
 	s.Varint(m.WatermarkSequence)
 	s.Varint(m.RecoveredEpoch)
+	for _, start := range m.EpochStarts {
+		if s.CheckNonNil(start != nil) {
+			s.CheckUnknownFields(start.unknownFields)
+			s.Add(wire.SizeMessage(start.size()))
+		}
+	}
 	return s
+}
+
+func (m *EpochStart) size() int {
+	return wire.SizeVarint(m.LeaderEpoch) + wire.SizeVarint(m.LogSequence)
 }
 
 func (m *ReplicaRecord) size() int {
 	return wire.SizeVarint(m.ReplicaId) + wire.SizeVarint(m.NodeId) + wire.SizeVarint(m.PlannedIncarnation) +
 		wire.SizeBool(m.InSync) + wire.SizeBool(m.Dropped) +
-		wire.SizeBool(m.Learner) + wire.SizeVarint(m.StorageGeneration)
+		wire.SizeBool(m.Learner) + wire.SizeVarint(m.StorageGeneration) + wire.SizeBool(m.Eligible)
 }
 
 // AppendWire implements state.CodedByHand.
@@ -96,12 +106,19 @@ func (m *RegionRecord) appendWire(b []byte) []byte {
 		b = wire.AppendBool(b, 5, replica.Dropped)
 		b = wire.AppendBool(b, 6, replica.Learner)
 		b = wire.AppendVarint(b, 7, replica.StorageGeneration)
+		b = wire.AppendBool(b, 8, replica.Eligible)
 	}
 	b = wire.AppendBool(b, 8, m.Demoting)
 	b = wire.AppendMessage(b, 9, m.Lineage)
 	b = wire.AppendVarint(b, 10, m.WatermarkEpoch)
 	b = wire.AppendVarint(b, 11, m.WatermarkSequence)
-	return wire.AppendVarint(b, 12, m.RecoveredEpoch)
+	b = wire.AppendVarint(b, 12, m.RecoveredEpoch)
+	for _, start := range m.EpochStarts {
+		b = wire.AppendMessageHeader(b, 13, start.size())
+		b = wire.AppendVarint(b, 1, start.LeaderEpoch)
+		b = wire.AppendVarint(b, 2, start.LogSequence)
+	}
+	return b
 }
 
 // DecodeWire implements state.CodedByHand.
@@ -111,9 +128,10 @@ func (m *RouteRecord) DecodeWire(b []byte) bool {
 	m.RouteVersion = r.Varint(2)
 	var regions wire.Slab[RegionRecord]
 	var replicas wire.Slab[ReplicaRecord]
+	var starts wire.Slab[EpochStart]
 	m.Regions = regions.Alloc(m.Regions, r.Count(3), 1)
 	for i, region := range m.Regions {
-		if !region.decode(r.Bytes(3), &replicas, len(m.Regions)-i) {
+		if !region.decode(r.Bytes(3), &replicas, &starts, len(m.Regions)-i) {
 			return false
 		}
 	}
@@ -128,7 +146,7 @@ func (m *RouteRecord) DecodeWire(b []byte) bool {
 	return r.Done()
 }
 
-func (m *RegionRecord) decode(b []byte, replicas *wire.Slab[ReplicaRecord], lists int) bool {
+func (m *RegionRecord) decode(b []byte, replicas *wire.Slab[ReplicaRecord], starts *wire.Slab[EpochStart], lists int) bool {
 	r := wire.Read(b)
 	m.RegionId = r.Varint(1)
 	m.PartitionNumber = uint32(r.Varint(2))
@@ -146,6 +164,7 @@ func (m *RegionRecord) decode(b []byte, replicas *wire.Slab[ReplicaRecord], list
 		replica.Dropped = f.Bool(5)
 		replica.Learner = f.Bool(6)
 		replica.StorageGeneration = f.Varint(7)
+		replica.Eligible = f.Bool(8)
 		if !f.Done() {
 			return false
 		}
@@ -155,6 +174,15 @@ func (m *RegionRecord) decode(b []byte, replicas *wire.Slab[ReplicaRecord], list
 	m.WatermarkEpoch = r.Varint(10)
 	m.WatermarkSequence = r.Varint(11)
 	m.RecoveredEpoch = r.Varint(12)
+	m.EpochStarts = starts.Alloc(m.EpochStarts, r.Count(13), lists)
+	for _, start := range m.EpochStarts {
+		f := wire.Read(r.Bytes(13))
+		start.LeaderEpoch = f.Varint(1)
+		start.LogSequence = f.Varint(2)
+		if !f.Done() {
+			return false
+		}
+	}
 	return r.Done()
 }
 
