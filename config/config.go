@@ -41,6 +41,8 @@ const (
 	// MinInSyncMinVersion is the command version that introduced minimums of in-sync replicas, and
 	// zone_failover.
 	MinInSyncMinVersion = 5
+	// EligibleReplicasMinVersion is the command version that introduced eligible leader replicas.
+	EligibleReplicasMinVersion = 6
 )
 
 // NewApplier returns the applier for commands that change cluster settings.
@@ -56,6 +58,8 @@ func NewApplier() state.Applier {
 				return MinInSyncMinVersion
 			case *storagepb.ConfigureCluster_StateQuotaBytes:
 				return StateQuotaMinVersion
+			case *storagepb.ConfigureCluster_EligibleLeaderReplicas:
+				return EligibleReplicasMinVersion
 			case *storagepb.ConfigureCluster_SettleLease:
 				if cmd.GetSettleLease().GetRemainingMs() > 0 {
 					return LeaseCountdownMinVersion
@@ -142,6 +146,8 @@ func configure(tx state.Tx, cmd *storagepb.ConfigureCluster) (*storagepb.Cluster
 		c.MinInSyncReplicas = change.MinInSyncReplicas
 	case *storagepb.ConfigureCluster_ZoneFailover:
 		c.ZoneFailover = change.ZoneFailover
+	case *storagepb.ConfigureCluster_EligibleLeaderReplicas:
+		c.EligibleLeaderReplicas = change.EligibleLeaderReplicas
 	case *storagepb.ConfigureCluster_StateQuotaBytes:
 		err = setStateQuota(c, change.StateQuotaBytes)
 	case *storagepb.ConfigureCluster_Found:

@@ -8,6 +8,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/router"
 )
 
 const (
@@ -78,6 +79,9 @@ func minVersionForCreate(cmd *storagepb.CreateProcedure) uint32 {
 
 // minVersionForStep returns the minimum command version that supports all fields set in cmd.
 func minVersionForStep(cmd *storagepb.StepProcedure) uint32 {
+	if cmd.GetChange().GetElect().GetLogEnd() != nil {
+		return router.EpochStartsMinVersion
+	}
 	if watermark.NeedsMinVersion(cmd.GetChange()) {
 		return watermark.MinVersion
 	}

@@ -92,6 +92,7 @@ func goldenScript() []goldenEntry {
 	goldenSharedStorage(g)
 	goldenDataVersions(g)
 	goldenTableBackups(g)
+	goldenEligibleReplicas(g)
 	return g.entries
 }
 

@@ -116,6 +116,9 @@ const ChangeRegionsMinVersion = 2
 
 // minVersionForChanges returns the minimum command version that cmd requires.
 func minVersionForChanges(cmd *storagepb.ChangeRegions) uint32 {
+	if slices.ContainsFunc(cmd.GetChanges(), func(c *storagepb.RegionChange) bool { return c.GetElect().GetLogEnd() != nil }) {
+		return EpochStartsMinVersion
+	}
 	if slices.ContainsFunc(cmd.GetChanges(), watermark.NeedsMinVersion) {
 		return watermark.MinVersion
 	}

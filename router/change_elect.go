@@ -13,9 +13,9 @@ import (
 const keepDetachedInSyncMinVersion = 4
 
 // elect makes a replica the region leader in the next epoch, and removes failed replicas from the
-// in-sync set. The replica must be in sync, so that it has every acknowledged row. A table with
-// unclean_failover may elect an out-of-sync replica if no in-sync replica is left, and so may a
-// recovery.
+// in-sync set. The replica must be in sync or eligible, so that it has every acknowledged row. A
+// table with unclean_failover may elect an out-of-sync replica if no in-sync replica is left, and
+// so may a recovery.
 func (r regionChange) elect(cmd *storagepb.ElectReplica) error {
 	elected, err := r.replica(cmd.ReplicaId)
 	if err != nil {
@@ -34,16 +34,26 @@ func (r regionChange) elect(cmd *storagepb.ElectReplica) error {
 	// the old disk may return before the new leader starts. An unclean election must remove it,
 	// because its rows would differ from the new leader's.
 	lostLeave := r.tx.ClusterVersion() < keepDetachedInSyncMinVersion || !elected.InSync
+	wasEligible := elected.Eligible
+	if cmd.LogEnd != nil {
+		r.recordEpochStart(cmd.LogEnd)
+	}
 	for _, replica := range r.region.Replicas {
-		if cmd.AcceptDataLoss || slices.Contains(cmd.FailedReplicaIds, replica.ReplicaId) || lostLeave && r.isLost(replica) {
-			replica.InSync = false
+		switch {
+		case cmd.AcceptDataLoss, slices.Contains(cmd.FailedReplicaIds, replica.ReplicaId), lostLeave && r.isLost(replica):
+			outOfSync.storeIn(replica)
+		case wasEligible && replica.InSync:
+			// With the failed leader, the set would reach the minimum, and end all eligibility.
+			eligible.storeIn(replica)
 		}
 	}
 	if cmd.AcceptDataLoss {
 		watermark.Clear(r.region)
 		r.region.RecoveredEpoch = r.region.LeaderEpoch + 1
 	}
-	elected.InSync, elected.Learner = true, elected.Learner && !isBeingRecreated(r.region)
+	elected.InSync = true
+	elected.Eligible = false
+	elected.Learner = elected.Learner && !isBeingRecreated(r.region)
 	r.region.LeaderReplicaId = elected.ReplicaId
 	r.region.LeaderEpoch++
 	r.region.Demoting = false

@@ -74,6 +74,7 @@ func (r regionChange) recreate(cmd *storagepb.AddReplica) error {
 		return err
 	}
 	watermark.Clear(r.region)
+	r.region.EpochStarts = nil
 	r.route.Replicas = replicas
 	r.region.LeaderEpoch++
 	r.region.LeaderReplicaId, r.region.RecoveredEpoch, r.region.Demoting = r.result.ReplicaId, r.region.LeaderEpoch, true

@@ -24,18 +24,39 @@ func (r regionChange) setInSync(cmd *storagepb.SetInSync) (changed bool, err err
 	if err := r.checkInSyncSet(cmd); err != nil {
 		return false, err
 	}
+	keepsLeavers, err := r.keepsLeaversEligible(cmd)
+	if err != nil {
+		return false, err
+	}
 	if changed = cmd.Fork != nil; changed {
 		if err := r.fork(cmd.Fork); err != nil {
 			return false, err
 		}
 	}
 	for _, replica := range r.region.Replicas {
-		if in := slices.Contains(cmd.ReplicaIds, replica.ReplicaId); in != replica.InSync {
-			replica.InSync, changed = in, true
-			replica.Learner = replica.Learner && !in
-		}
+		before := syncStateOf(replica)
+		after := r.syncStateAfter(cmd, replica, keepsLeavers)
+		after.storeIn(replica)
+		changed = changed || after != before
 	}
 	return changed, nil
+}
+
+// syncStateAfter returns the state that cmd gives replica.
+func (r regionChange) syncStateAfter(cmd *storagepb.SetInSync, replica *storagepb.ReplicaRecord, keepsLeavers bool) syncState {
+	listed := slices.Contains(cmd.ReplicaIds, replica.ReplicaId)
+	byLeader := cmd.Incarnation != 0
+	switch {
+	case listed && byLeader:
+		return inSync
+	case listed:
+		return syncStateOf(replica)
+	case replica.Eligible && !byLeader:
+		return outOfSync
+	case replica.InSync && keepsLeavers && !r.isLost(replica):
+		return eligible
+	}
+	return outOfSync
 }
 
 // checkSentByLeader checks that cmd comes from the current incarnation of the region leader's node.

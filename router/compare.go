@@ -365,7 +365,7 @@ func (c *tableComparison) regionConfig(region *storagepb.RegionRecord) *metasrvp
 	for _, r := range region.Replicas {
 		config.Replicas = append(config.Replicas, &metasrvpb.ReplicaConfig{
 			ReplicaId: r.ReplicaId, Peer: &metasrvpb.Peer{Id: r.NodeId, Addr: c.address(metasrv.NodeID(r.NodeId))},
-			InSync: r.InSync, Learner: r.Learner,
+			InSync: r.InSync, Learner: r.Learner, Eligible: r.Eligible,
 		})
 	}
 	return config

@@ -40,7 +40,7 @@ func (r StoredRoute) Layouts(f func(Layout)) error {
 			}
 			i := len(l.Nodes)
 			l.Nodes, l.Storages = append(l.Nodes, replica.node), append(l.Storages, replica.storageGeneration)
-			inSync = inSync && replica.inSync && !replica.learner
+			inSync = inSync && replica.inSync && !replica.eligible && !replica.learner
 			if replica.id == it.region.leader {
 				l.Led = true
 				l.Nodes[0], l.Nodes[i] = l.Nodes[i], l.Nodes[0]

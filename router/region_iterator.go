@@ -30,6 +30,7 @@ const (
 	replicaDroppedField    = 5  // of ReplicaRecord
 	replicaLearnerField    = 6  // of ReplicaRecord
 	replicaGenerationField = 7  // of ReplicaRecord
+	replicaEligibleField   = 8  // of ReplicaRecord
 )
 
 var errCorruptRoute = errors.New("a stored record can't be read")
@@ -50,6 +51,7 @@ type storedReplica struct {
 	node                     metasrv.NodeID
 	storageGeneration        uint64
 	inSync, dropped, learner bool
+	eligible                 bool
 }
 
 // role returns the role of one of the region's replicas.
@@ -127,6 +129,7 @@ func (it *regionIterator) decode(record []byte) bool {
 		r := &it.replicaBuffer[it.replicaCount]
 		r.id, r.node, r.storageGeneration = metasrv.ReplicaID(f[replicaIDField]), metasrv.NodeID(f[replicaNodeField]), f[replicaGenerationField]
 		r.inSync, r.dropped, r.learner = f[replicaInSyncField] != 0, f[replicaDroppedField] != 0, f[replicaLearnerField] != 0
+		r.eligible = f[replicaEligibleField] != 0
 		record = rest
 	}
 	r := &it.region

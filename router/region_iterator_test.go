@@ -53,7 +53,7 @@ func FuzzRegionIterator(f *testing.F) {
 				metasrv.RegionID(r.RegionId), r.LeaderEpoch, r.ConfVersion, metasrv.ReplicaID(r.LeaderReplicaId), r.Demoting, watermark.Of(r), r.RecoveredEpoch,
 			}
 			equal := func(got storedReplica, r *storagepb.ReplicaRecord) bool {
-				return got == storedReplica{metasrv.ReplicaID(r.ReplicaId), metasrv.NodeID(r.NodeId), r.StorageGeneration, r.InSync, r.Dropped, r.Learner}
+				return got == storedReplica{metasrv.ReplicaID(r.ReplicaId), metasrv.NodeID(r.NodeId), r.StorageGeneration, r.InSync, r.Dropped, r.Learner, r.Eligible}
 			}
 			if it.region != want || index.Number(i) != want.id.Number() || !slices.EqualFunc(it.replicas(), r.Replicas, equal) {
 				t.Fatalf("read %+v with %+v, want %v", it.region, it.replicas(), r)

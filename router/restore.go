@@ -22,6 +22,12 @@ const RestoreTablesMinVersion = 4
 
 // minVersionForRestore returns the minimum command version that cmd requires.
 func minVersionForRestore(cmd *storagepb.RestoreTables) uint32 {
+	needsVersion6 := func(r *storagepb.RegionRecord) bool {
+		return len(r.GetEpochStarts()) > 0 || slices.ContainsFunc(r.GetReplicas(), (*storagepb.ReplicaRecord).GetEligible)
+	}
+	if slices.ContainsFunc(cmd.GetTables(), func(t *storagepb.RestoreTable) bool { return slices.ContainsFunc(t.GetRegions(), needsVersion6) }) {
+		return EpochStartsMinVersion
+	}
 	hasWatermark := func(r *storagepb.RegionRecord) bool { return watermark.IsSet(r) || r.GetRecoveredEpoch() != 0 }
 	for _, table := range cmd.GetTables() {
 		hasMinInSync := table.GetMinInSyncReplicas() > 0 || table.GetMinInSyncIsExplicit() ||
