@@ -6,6 +6,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat/internal/reconcile"
 	"github.com/metasrv/metasrv/heartbeat/internal/registry"
+	"github.com/metasrv/metasrv/heartbeat/succession"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -46,6 +47,20 @@ func (t *Tracker) ChangedWatermarks(v state.View, limit int) (cmd *storagepb.Sto
 
 // LongestLogs returns how many log entries each replica of a node is known to have had.
 func (t *Tracker) LongestLogs(v state.View, node metasrv.NodeID) (map[metasrv.ReplicaID]uint64, error) {
+	ends, err := t.LogEnds(v, node)
+	if err != nil {
+		return nil, err
+	}
+	lengths := make(map[metasrv.ReplicaID]uint64, len(ends))
+	for id, end := range ends {
+		lengths[id] = end.Sequence
+	}
+	return lengths, nil
+}
+
+// LogEnds returns the newest log that each replica of a node is known to have had. It omits empty
+// logs.
+func (t *Tracker) LogEnds(v state.View, node metasrv.NodeID) (map[metasrv.ReplicaID]succession.LogPosition, error) {
 	stored, err := registry.ReadWatermarks(v, node)
 	if err != nil {
 		return nil, err
@@ -57,12 +72,12 @@ func (t *Tracker) LongestLogs(v state.View, node metasrv.NodeID) (map[metasrv.Re
 		ns.Unlock()
 	}
 	reached.AddMissing(stored)
-	lengths := make(map[metasrv.ReplicaID]uint64, len(reached))
+	ends := make(map[metasrv.ReplicaID]succession.LogPosition, len(reached))
 	for id, w := range reached {
 		p, _ := w.State()
-		lengths[id] = p.Log.Sequence
+		ends[id] = p.Log
 	}
-	return lengths, nil
+	return ends, nil
 }
 
 // checkRestoredStorage refuses a new process if the restore has compared a different copy of its

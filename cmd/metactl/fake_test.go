@@ -340,7 +340,8 @@ func (m *fakeMember) ElectGroupWriter(
 	return &metasrvpb.ElectGroupWriterResponse{Header: m.header(), Group: info}, nil
 }
 
-// RecoverRegions can recover region 0 of a table. Region 1 is healthy, and all others are refused.
+// RecoverRegions can recover region 0 of a table. Region 1 is healthy, and region 2 is refused. All
+// others were recovered before.
 func (m *fakeMember) RecoverRegions(_ context.Context, r *metasrvpb.RecoverRegionsRequest) (*metasrvpb.RecoverRegionsResponse, error) {
 	resp := &metasrvpb.RecoverRegionsResponse{Header: m.header()}
 	for _, id := range r.RegionIds {
@@ -348,8 +349,9 @@ func (m *fakeMember) RecoverRegions(_ context.Context, r *metasrvpb.RecoverRegio
 			{RegionId: id, Recovered: r.AcceptDataLoss, NodeId: 2, KeptWrites: 40, LostWrites: 7, MissingNodeIds: []uint64{1, 3}},
 			{RegionId: id, NotNeeded: true},
 			{RegionId: id, Refusal: "no running datanode has a usable replica"},
+			{RegionId: id, NodeId: 2, KeptWrites: 70, ReturningWrites: new(uint64(60)), LossUnknown: new(true)},
 		}
-		resp.Regions = append(resp.Regions, outcomes[min(metasrv.RegionID(id).Number(), 2)])
+		resp.Regions = append(resp.Regions, outcomes[min(metasrv.RegionID(id).Number(), 3)])
 	}
 	return resp, m.refuse(r.Header)
 }

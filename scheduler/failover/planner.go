@@ -78,7 +78,17 @@ func (p *planner) chooseSuccessor(region *storagepb.RegionRecord, s router.Succe
 	return plannedElection{node: observed.LeaderNode(region), newLeaderNode: among[i], change: &storagepb.RegionChange{
 		RegionId: region.GetRegionId(), LeaderEpoch: region.GetLeaderEpoch(), ConfVersion: region.GetConfVersion(),
 		Change: &storagepb.RegionChange_Elect{Elect: &storagepb.ElectReplica{
-			ReplicaId: s.Candidates[i].GetReplicaId(), FailedReplicaIds: s.Failed, Unclean: s.Unclean,
+			ReplicaId: s.Candidates[i].GetReplicaId(), FailedReplicaIds: s.Failed, Unclean: s.Unclean, LogEnd: reportedLogEnd(p.Cluster, region, s.Candidates[i]),
 		}},
 	}}, "", true
+}
+
+// reportedLogEnd returns ElectReplica.log_end for the election of r, or nil if the cluster's
+// version lacks that field.
+func reportedLogEnd(c *observed.Cluster, region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) *storagepb.LogEnd {
+	if c.View.ClusterVersion() < router.EpochStartsMinVersion {
+		return nil
+	}
+	report, _ := c.Tracker.Region(metasrv.NodeID(r.GetNodeId()), metasrv.RegionID(region.GetRegionId()), metasrv.ReplicaID(r.GetReplicaId()))
+	return &storagepb.LogEnd{Epoch: report.LogEpoch, Sequence: report.LogSequence}
 }

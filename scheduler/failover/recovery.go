@@ -12,6 +12,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/heartbeat/succession"
 	"github.com/metasrv/metasrv/internal/watermark"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -26,6 +27,8 @@ type recovery struct {
 	outcome *metasrvpb.RegionRecovery
 	// election has no change if the region can't or needn't be recovered.
 	election plannedElection
+	// survivor is the end of the log that the region goes on with.
+	survivor succession.LogPosition
 	// noSurvivor is true if the recovery is refused only because no replica is left.
 	noSurvivor bool
 }
@@ -90,11 +93,16 @@ func planRecovery(c *observed.Cluster, region *storagepb.RegionRecord) recovery 
 		refused.noSurvivor = true
 		return refused
 	}
+	elect := &storagepb.ElectReplica{
+		ReplicaId: uint64(newest.Replica), Unclean: true, AcceptDataLoss: true,
+		LogEnd: reportedLogEnd(c, region, observed.Replica(region, uint64(newest.Replica))),
+	}
 	change := &storagepb.RegionChange{
 		RegionId: id, LeaderEpoch: region.GetLeaderEpoch(), ConfVersion: region.GetConfVersion(),
-		Change: &storagepb.RegionChange_Elect{Elect: &storagepb.ElectReplica{ReplicaId: uint64(newest.Replica), Unclean: true, AcceptDataLoss: true}},
+		Change: &storagepb.RegionChange_Elect{Elect: elect},
 	}
-	return recovery{outcome: outcome, election: plannedElection{node: observed.LeaderNode(region), newLeaderNode: metasrv.NodeID(outcome.NodeId), change: change}}
+	election := plannedElection{node: observed.LeaderNode(region), newLeaderNode: metasrv.NodeID(outcome.NodeId), change: change}
+	return recovery{outcome: outcome, election: election, survivor: newest.Log()}
 }
 
 // mayReportSoon reports whether the node of r is neither down nor has had the time to list r. Even
@@ -151,7 +159,7 @@ func (f *Loop) Recover(ctx context.Context, req *metasrvpb.RecoverRegionsRequest
 // nil unless regions may be recreated.
 func (f *Loop) planRecoveries(ids []uint64, empty *recreator) ([]recovery, error) {
 	c, plans := observed.New(f.View(), f.Tracker, nil, time.Now()), make([]recovery, len(ids))
-	longestLogs := map[uint64]map[metasrv.ReplicaID]uint64{} // by node
+	losses := newLossCounter(c)
 	for i, id := range ids {
 		region, err := c.Region(metasrv.RegionID(id))
 		if region == nil {
@@ -163,17 +171,9 @@ func (f *Loop) planRecoveries(ids []uint64, empty *recreator) ([]recovery, error
 		if plans[i].election.change == nil {
 			continue
 		}
-		outcome := plans[i].outcome
-		longest := max(outcome.KeptWrites, region.GetWatermarkSequence())
-		for _, r := range region.GetReplicas() {
-			if longestLogs[r.NodeId] == nil {
-				if longestLogs[r.NodeId], err = f.Tracker.LongestLogs(c.View, metasrv.NodeID(r.NodeId)); err != nil {
-					return nil, err
-				}
-			}
-			longest = max(longest, longestLogs[r.NodeId][metasrv.ReplicaID(r.ReplicaId)])
+		if err := losses.count(region, plans[i].survivor, plans[i].outcome); err != nil {
+			return nil, err
 		}
-		outcome.LostWrites = longest - outcome.KeptWrites
 	}
 	return plans, nil
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/tablearg"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/usage"
+	"github.com/metasrv/metasrv/internal/plural"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -149,12 +150,17 @@ func printSurvivors(w *output.Printer, regions []*metasrvpb.RegionRecovery) {
 			missing = append(missing, strconv.FormatUint(node, 10))
 		}
 		survivor, lost := fmt.Sprintf("node %d", r.NodeId), fmt.Sprintf("%d or more", r.LostWrites)
-		if r.Empty {
-			survivor, lost = "none (empty on "+survivor+")", "all"
+		switch {
+		case r.Empty:
+			survivor = "none (empty on " + survivor + ")"
+			lost = "all"
+		case r.GetLossUnknown():
+			lost = "unknown"
 		}
 		g.Row(metasrv.RegionID(r.RegionId).String(), survivor, strconv.FormatUint(r.KeptWrites, 10), lost, cmp.Or(strings.Join(missing, ","), "-"))
 	}
 	g.Flush()
+	printReturningWrites(w, regions)
 	if regions[0].Recovered {
 		w.Printf("\nThese replicas are elected. Writes go on once enough others have caught up for the minimum of their table.\n")
 	} else {
@@ -163,5 +169,22 @@ func printSurvivors(w *output.Printer, regions []*metasrvpb.RegionRecovery) {
 	}
 	if slices.ContainsFunc(regions, func(r *metasrvpb.RegionRecovery) bool { return len(r.MissingNodeIds) > 0 }) {
 		w.Printf("Make sure that the missing nodes have stopped. A node that is only cut off may still accept writes, which are lost too.\n")
+	}
+}
+
+// printReturningWrites names the survivors that have writes which an earlier recovery has given up.
+func printReturningWrites(w *output.Printer, regions []*metasrvpb.RegionRecovery) {
+	separator := "\n"
+	for _, r := range regions {
+		if r.GetReturningWrites() == 0 {
+			continue
+		}
+		verb := "would bring"
+		if r.Recovered {
+			verb = "brings"
+		}
+		w.Printf("%sIn region %s, node %d %s back up to %s that an earlier recovery has given up.\n",
+			separator, metasrv.RegionID(r.RegionId), r.NodeId, verb, plural.Count(r.GetReturningWrites(), "write"))
+		separator = ""
 	}
 }
