@@ -94,6 +94,9 @@ func inSyncResults(changes []*metasrvpb.InSyncChange, results []*storagepb.Regio
 			if replica.GetInSync() {
 				result.InSyncReplicaIds = append(result.InSyncReplicaIds, replica.GetReplicaId())
 			}
+			if replica.GetEligible() {
+				result.EligibleReplicaIds = append(result.EligibleReplicaIds, replica.GetReplicaId())
+			}
 		}
 		list = append(list, result)
 	}

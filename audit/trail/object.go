@@ -138,6 +138,8 @@ func describeConfigChange(r *metasrvpb.ConfigureRequest) string {
 		return fmt.Sprintf("min_in_sync_replicas %d", c.MinInSyncReplicas)
 	case *metasrvpb.ConfigureRequest_ZoneFailover:
 		return fmt.Sprintf("zone_failover %t", c.ZoneFailover)
+	case *metasrvpb.ConfigureRequest_EligibleLeaderReplicas:
+		return fmt.Sprintf("eligible_leader_replicas %t", c.EligibleLeaderReplicas)
 	case *metasrvpb.ConfigureRequest_StateQuotaBytes:
 		return fmt.Sprintf("state_quota_bytes %d", c.StateQuotaBytes)
 	}

@@ -22,7 +22,7 @@ func (m *Manager) Abilities() (list []metasrvpb.Ability) {
 	if supports[FillStore, Filler](m.cfg.Store) {
 		list = append(list, metasrvpb.Ability_ABILITY_REPARTITION)
 	}
-	return append(list, metasrvpb.Ability_ABILITY_TRUNCATE, metasrvpb.Ability_ABILITY_MIN_IN_SYNC)
+	return append(list, metasrvpb.Ability_ABILITY_TRUNCATE, metasrvpb.Ability_ABILITY_MIN_IN_SYNC, metasrvpb.Ability_ABILITY_ELIGIBLE_REPLICAS)
 }
 
 // supports reports whether store implements S. The store of a Node only passes calls on, so its

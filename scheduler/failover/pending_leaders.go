@@ -127,7 +127,7 @@ func (f *Loop) planFailedReplicaRemoval(view state.View, region *storagepb.Regio
 		}
 		node := metasrv.NodeID(r.GetNodeId())
 		current, registered := heartbeat.Registration(view, node)
-		gone := f.Tracker.HasFailed(node, now) || router.Lost(r, current, registered)
+		gone := f.Tracker.HasFailed(node, now) && !r.GetEligible() || router.Lost(r, current, registered)
 		if r.GetReplicaId() != region.GetLeaderReplicaId() && gone {
 			leaves = true
 			continue

@@ -101,8 +101,11 @@ func (p *planner) planMissingFollowerRemoval(region *storagepb.RegionRecord) *st
 	var stay []uint64
 	leaves := false
 	for _, r := range region.GetReplicas() {
+		condition := p.Condition(r)
 		switch {
-		case r.GetInSync() && observed.IsMissing(p.Condition(r)) && p.HasHeartbeatSinceReplicaLoss(observed.LeaderNode(region), r):
+		case r.GetEligible() && condition == router.Opening:
+			stay = append(stay, r.GetReplicaId())
+		case r.GetInSync() && observed.IsMissing(condition) && p.HasHeartbeatSinceReplicaLoss(observed.LeaderNode(region), r):
 			leaves = true
 		case r.GetInSync():
 			stay = append(stay, r.GetReplicaId())

@@ -82,7 +82,7 @@ func (d *Loop) defectOf(obs *clusterSnapshot, region *storagepb.RegionRecord, r 
 		}
 		return defect{replica: r, damaged: true, dueIn: wait, reason: damage}
 	}
-	if lack := obs.lackOfRoom(r); lack.LacksRoom() && !r.InSync {
+	if lack := obs.lackOfRoom(r); lack.LacksRoom() && !router.CountsAsInSync(r) {
 		f := defect{replica: r, reason: describeLackOfRoom(lack)}
 		// The stale rows give way to their own replacement only while the region can spare them.
 		f.damaged = lack.FitsInPlace && obs.countCopies(region) >= minCopiesToRebuildInPlace
@@ -99,7 +99,7 @@ func (d *Loop) defectOf(obs *clusterSnapshot, region *storagepb.RegionRecord, r 
 	if r.ReplicaId == region.LeaderReplicaId {
 		f.dueIn = max(f.dueIn, d.blockedTargets.Wait(metasrv.RegionID(region.RegionId), obs.Now))
 	}
-	if !r.InSync && obs.usesRegionLeases(observed.LeaderNode(region)) {
+	if !router.CountsAsInSync(r) && obs.usesRegionLeases(observed.LeaderNode(region)) {
 		if stuck := d.stuckReason(obs, region, r, false); stuck != "" {
 			_, reported := d.Tracker.Region(node, metasrv.RegionID(region.RegionId), metasrv.ReplicaID(r.ReplicaId))
 			f.reason, f.dueIn, f.gone = stuck, 0, !reported
@@ -132,7 +132,7 @@ func (s *clusterSnapshot) countCopies(region *storagepb.RegionRecord) (copies in
 
 // isCopy reports whether r counts for countCopies.
 func (s *clusterSnapshot) isCopy(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) bool {
-	return r.InSync && s.Condition(r).MayLead() && !s.Fault(region, r).BlocksRequests()
+	return router.CountsAsInSync(r) && s.Condition(r).MayLead() && !s.Fault(region, r).BlocksRequests()
 }
 
 // isUrgent reports whether region has only one copy, or too few for writes.

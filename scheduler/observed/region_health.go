@@ -109,7 +109,7 @@ func minIgnoringUnknown(a, b int) int {
 func (u *RegionHealthCounter) countAvailableInSync(region *storagepb.RegionRecord) int {
 	n := 0
 	for _, r := range region.GetReplicas() {
-		if r.GetInSync() && u.canLead(region, r) {
+		if router.CountsAsInSync(r) && u.canLead(region, r) {
 			n++
 		}
 	}

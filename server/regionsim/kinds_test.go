@@ -70,6 +70,8 @@ var kinds = append([]faultKind{
 	{name: "unseen-old-disk", make: (*fault).unseenOldDisk, exclusive: true},
 	{name: "min-in-sync", make: (*fault).requireInSync},
 	{name: "recover", make: (*fault).recoverLostRegion, exclusive: true},
+	{name: "recover-twice", make: (*fault).recoverBackAndForth, exclusive: true},
+	{name: "eligible", make: (*fault).stopInTurn, exclusive: true},
 	{name: "planned-stops", make: (*fault).plannedStops, exclusive: true},
 	diskHangs.kind(), diskIsSlow.kind(), filesFail.kind(), filesHang.kind(), filesAreSlow.kind(),
 	folderGone.kind(), crashLoop.kind(), portClosed.kind(), cutFromPeers.kind(),

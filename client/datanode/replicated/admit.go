@@ -53,7 +53,7 @@ func (r *replica) copyRank() int {
 	inSync := 0
 	isRepair := false
 	for _, c := range config.GetReplicas() {
-		if c.GetInSync() {
+		if c.GetInSync() && !c.GetEligible() {
 			inSync++
 		}
 		isRepair = isRepair || c.GetLearner()

@@ -39,6 +39,11 @@ var rareLeaderChecks = []safetyCheck{
 		original: " || f.pipeline.inFlight > 0", mutated: "",
 	},
 	{
+		name:   "a leader commits nothing without its eligible replicas",
+		module: ".", file: leaderRules + "follower.go", pkg: "./" + leaderRules, test: "TestRandomSchedules",
+		original: "return f.config.GetInSync() || f.joining", mutated: "return f.inSync() || f.joining",
+	},
+	{
 		name:   "a leader without a lease verifies no log",
 		module: ".", file: leaderRules + "fork.go", pkg: "./" + leaderRules, test: "TestFollowerOnAnOldDiskMeetsAReplacedLeader",
 		original: "case !f.verifies:", mutated: "case false:",

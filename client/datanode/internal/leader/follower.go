@@ -72,20 +72,24 @@ func (f *Follower) Peer() *metasrvpb.Peer { return f.config.GetPeer() }
 // configure applies the follower's part of a configuration. With endJoin, writes wait for the
 // follower only if config has it in sync.
 func (f *Follower) configure(config *metasrvpb.ReplicaConfig, endJoin bool) {
-	was := f.required()
+	was := f.inSync() || f.joining
 	f.config = config
 	f.joining = f.joining && !endJoin
-	if was && !f.required() { // it must show again that it keeps up
+	if was && !f.inSync() && !f.joining { // it must show again that it keeps up
 		f.matchKnown = false
 		f.stableFor = 0
 	}
-	if !config.GetInSync() {
+	if !f.inSync() {
 		f.pipeline.open = false
 	}
 	f.l.out.Send = append(f.l.out.Send, f)
 }
 
-// required reports whether the follower must store a write before it is acknowledged.
+// inSync reports whether the follower counts towards the minimum of in-sync replicas.
+func (f *Follower) inSync() bool { return f.config.GetInSync() && !f.config.GetEligible() }
+
+// required reports whether the follower must store an entry before it is committed. That includes
+// an eligible follower, because metasrv may elect it.
 func (f *Follower) required() bool { return f.config.GetInSync() || f.joining }
 
 // hasSchema reports whether the follower has acknowledged the leader's schema.
@@ -189,7 +193,7 @@ func (l *Leader) Receive(f *Follower, r Response, now Now) (again bool) {
 
 // forgetMatch follows a failed request. A failed probe leaves an in-sync follower electable,
 // because it has missed nothing.
-func (f *Follower) forgetMatch() { f.matchKnown = f.idle() && f.config.GetInSync() }
+func (f *Follower) forgetMatch() { f.matchKnown = f.idle() && f.inSync() }
 
 // notifyUnlessEnded is notify, unless the waiting requests are about to end with the leadership.
 func (l *Leader) notifyUnlessEnded(now Now) {

@@ -21,17 +21,26 @@ const (
 // checkMinInSync returns ErrTooFewInSync if the in-sync set is too small for writes. A joining
 // follower doesn't count, because it can't be elected yet.
 func (l *Leader) checkMinInSync() error {
-	needed, inSync := l.config.GetMinInSyncReplicas(), uint32(1)
-	for _, f := range l.followers {
-		if f.config.GetInSync() {
-			inSync++
-		}
-	}
-	if inSync < needed {
-		return metasrv.ErrTooFewInSync.With("region %s: its table requires %d in-sync replicas for a write, and it has %d", l.region, needed, inSync)
+	if !l.hasMinimum() {
+		return metasrv.ErrTooFewInSync.With("region %s: its table requires %d in-sync replicas for a write, and it has %d",
+			l.region, l.config.GetMinInSyncReplicas(), l.countInSync())
 	}
 	return nil
 }
+
+// countInSync returns the size of the in-sync set, with the leader.
+func (l *Leader) countInSync() int {
+	n := 1
+	for _, f := range l.followers {
+		if f.inSync() {
+			n++
+		}
+	}
+	return n
+}
+
+// hasMinimum reports whether the in-sync set is large enough for writes.
+func (l *Leader) hasMinimum() bool { return l.countInSync() >= int(l.config.GetMinInSyncReplicas()) }
 
 // Budget is what all leaders of a node may still begin in one tick. A burst would delay writes.
 type Budget struct{ Joins, Probes int }
@@ -57,7 +66,7 @@ func (l *Leader) Reconcile(now Now, mayShrink bool, budget *Budget) {
 		case away:
 		case mayShrink && f.hasStalled():
 			changes = true
-		case f.config.GetInSync():
+		case f.inSync():
 			set = append(set, f.ID())
 		case !f.mayJoin() || budget.Joins <= 0 && !waited:
 		case f.silentFor >= rejoinDelay:
@@ -113,7 +122,7 @@ func (l *Leader) withdrawRemoval(now time.Time) {
 		if f.joining {
 			return
 		}
-		if f.config.GetInSync() {
+		if f.inSync() {
 			set = append(set, f.ID())
 			recovered = recovered || !f.excluded && !f.hasStalled() && !slices.Contains(l.pendingChange.GetInSyncReplicaIds(), f.ID())
 		}
@@ -141,7 +150,8 @@ func (l *Leader) ReceiveResult(result *metasrvpb.InSyncResult, now Now) *metasrv
 	if asked.GetFork() != nil && result.GetRefused() == "" { // accepted without a new epoch: metasrv is too old for forks
 		l.markVerified()
 	}
-	ids := slices.Sorted(slices.Values(result.GetInSyncReplicaIds()))
+	isEligible := func(id uint64) bool { return slices.Contains(result.GetEligibleReplicaIds(), id) }
+	ids := slices.DeleteFunc(slices.Sorted(slices.Values(result.GetInSyncReplicaIds())), isEligible)
 	switch {
 	case result.GetConfVersion() == asked.GetConfVersion(), beingCreated:
 		l.pendingChange = nil
@@ -156,7 +166,8 @@ func (l *Leader) ReceiveResult(result *metasrvpb.InSyncResult, now Now) *metasrv
 	}
 	config := proto.CloneOf(l.config)
 	for _, r := range config.GetReplicas() {
-		r.InSync = slices.Contains(ids, r.GetReplicaId())
+		r.Eligible = isEligible(r.GetReplicaId())
+		r.InSync = slices.Contains(result.GetInSyncReplicaIds(), r.GetReplicaId())
 		r.Learner = r.GetLearner() && !r.GetInSync()
 	}
 	if proto.Equal(config, l.config) {

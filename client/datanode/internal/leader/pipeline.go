@@ -55,7 +55,7 @@ func (f *Follower) IsPipelined() bool { return f.pipeline.open }
 // openPipeline lets batches follow the Ack of an exclusive request, if f qualifies for them.
 func (f *Follower) openPipeline(ack *datanodepb.Ack) {
 	accepts := ack.GetAcceptsPipelining() && ack.GetIncarnation() != 0
-	current := f.config.GetInSync() && f.keepsUp && f.hasSchema()
+	current := f.inSync() && f.keepsUp && f.hasSchema()
 	if !accepts || !current || f.pipeline.roundTrip < minPipelineRoundTrip {
 		return
 	}

@@ -52,7 +52,7 @@ func AnnounceCommit(logEnd uint64) *Request {
 func atBestEffort(done func(*Request, *Follower) bool) step {
 	return func(l *Leader, r *Request, now Now) error {
 		err := l.awaitFollowers(r, now, confirmTimeout, func(f *Follower) bool { return done(r, f) || f.err != nil })
-		if errors.Is(err, ErrFollowerFailed) {
+		if errors.Is(err, ErrFollowerFailed) || errors.Is(err, metasrv.ErrTooFewInSync) {
 			return nil
 		}
 		return err

@@ -97,14 +97,20 @@ func (r *Request) extendDeadline(from time.Time, timeout time.Duration) {
 }
 
 // awaitFollowers returns nil if done is true for all required followers. After the timeout without
-// a transfer to the others, it returns an ErrFollowerFailed that names them.
+// a transfer to the others, it returns an ErrFollowerFailed that names them. It returns
+// ErrTooFewInSync if it would have to wait for an eligible follower that fails.
 func (l *Leader) awaitFollowers(r *Request, now Now, timeout time.Duration, done func(*Follower) bool) error {
 	waits := false
 	for _, f := range l.followers {
-		if f.required() && !done(f) { // done may start a probe
-			waits = true
-			r.extendDeadline(f.transferredAt, timeout)
+		if !f.required() || done(f) { // done may start a probe
+			continue
 		}
+		if f.isEligibleAndFailing() {
+			return metasrv.ErrTooFewInSync.With("region %s is below its minimum of in-sync replicas, and commits nothing without its eligible replica on node %d",
+				l.region, f.Peer().GetId())
+		}
+		waits = true
+		r.extendDeadline(f.transferredAt, timeout)
 	}
 	if !waits {
 		return nil
@@ -124,6 +130,12 @@ func (l *Leader) awaitFollowers(r *Request, now Now, timeout time.Duration, done
 		late = append(late, "this node has no lease, and only metasrv can take a follower out of the in-sync set")
 	}
 	return ErrFollowerFailed.With("region %s: %s", l.region, strings.Join(late, "; "))
+}
+
+// isEligibleAndFailing reports whether f is eligible, doesn't respond, and is not about to lose its
+// eligibility.
+func (f *Follower) isEligibleAndFailing() bool {
+	return f.config.GetEligible() && !f.hasStalled() && (f.err != nil || f.stalledFor > StallTimeout)
 }
 
 // hasLog reports whether f has the log up to r.index.

@@ -30,6 +30,8 @@ type metasrvModel struct {
 	// config is never changed in place.
 	config      *metasrvpb.RegionConfig
 	lastReplica uint64
+	// keepsEligible is the setting eligible_leader_replicas.
+	keepsEligible bool
 	// refuses makes it refuse all changes of the current version.
 	refuses bool
 	// leaseEnd is the end of the last lease. There is no new one while electing is true.
@@ -126,12 +128,9 @@ func (m *metasrvModel) changeInSync(c *metasrvpb.InSyncChange) *metasrvpb.InSync
 	switch {
 	case m.refuses || c.GetLeaderEpoch() != m.config.GetLeaderEpoch() || c.GetConfVersion() != m.config.GetConfVersion():
 		result.Refused = "refused"
-	case c.GetFork() != nil || !slices.Equal(c.GetInSyncReplicaIds(), inSyncSet(m.config)):
+	case c.GetFork() != nil || !proto.Equal(m.withInSyncSet(m.config, c.GetInSyncReplicaIds()), m.config):
 		m.commit(func(next *metasrvpb.RegionConfig) {
-			for _, r := range next.GetReplicas() {
-				r.InSync = slices.Contains(c.GetInSyncReplicaIds(), r.GetReplicaId())
-				r.Learner = r.GetLearner() && !r.GetInSync()
-			}
+			next.Replicas = m.withInSyncSet(next, c.GetInSyncReplicaIds()).GetReplicas()
 			if c.GetFork() != nil {
 				m.reached["a fork"]++
 				next.LeaderEpoch++
@@ -140,8 +139,22 @@ func (m *metasrvModel) changeInSync(c *metasrvpb.InSyncChange) *metasrvpb.InSync
 		})
 	}
 	result.LeaderEpoch, result.ConfVersion = m.config.GetLeaderEpoch(), m.config.GetConfVersion()
-	result.InSyncReplicaIds = inSyncSet(m.config)
+	result.EligibleReplicaIds = eligibleSet(m.config)
+	result.InSyncReplicaIds = slices.Concat(inSyncSet(m.config), result.EligibleReplicaIds)
 	return result
+}
+
+// withInSyncSet returns a copy of config with the given in-sync set.
+func (m *metasrvModel) withInSyncSet(config *metasrvpb.RegionConfig, set []uint64) *metasrvpb.RegionConfig {
+	config = proto.CloneOf(config)
+	keepsLeavers := m.keepsEligible && len(set) < int(config.GetMinInSyncReplicas())
+	for _, r := range config.GetReplicas() {
+		listed := slices.Contains(set, r.GetReplicaId())
+		r.Eligible = keepsLeavers && r.GetInSync() && !listed
+		r.InSync = listed || r.GetEligible()
+		r.Learner = r.GetLearner() && !listed
+	}
+	return config
 }
 
 // instructionFor returns what the node of r must do, or nil.
@@ -194,7 +207,12 @@ func (m *metasrvModel) elect() {
 	m.commit(func(next *metasrvpb.RegionConfig) {
 		old := ReplicaIn(next, next.GetLeaderReplicaId())
 		next.LeaderEpoch++
-		next.LeaderReplicaId = pick(m.simulation, inSyncSet(next))
+		next.LeaderReplicaId = pick(m.simulation, slices.Concat(inSyncSet(next), eligibleSet(next)))
+		if ReplicaIn(next, next.GetLeaderReplicaId()).GetEligible() {
+			m.reached["an eligible replica is elected"]++
+			next.Replicas = m.withInSyncSet(next, []uint64{next.GetLeaderReplicaId()}).GetReplicas()
+			return
+		}
 		old.InSync = old.GetReplicaId() == next.GetLeaderReplicaId() || m.chance(50)
 	})
 }
@@ -218,7 +236,14 @@ func (m *metasrvModel) toggleReplica(n *node) {
 // markOutOfSync shrinks the in-sync set without the leader.
 func (m *metasrvModel) markOutOfSync(n *node) {
 	if r := replicaOn(m.config, n); r.GetInSync() && r.GetReplicaId() != m.config.GetLeaderReplicaId() {
-		m.commit(func(next *metasrvpb.RegionConfig) { replicaOn(next, n).InSync = false })
+		m.commit(func(next *metasrvpb.RegionConfig) {
+			set := slices.DeleteFunc(inSyncSet(next), func(id uint64) bool { return id == r.GetReplicaId() })
+			next.Replicas = m.withInSyncSet(next, set).GetReplicas()
+			if r.GetEligible() {
+				replicaOn(next, n).InSync = false
+				replicaOn(next, n).Eligible = false
+			}
+		})
 	}
 }
 
@@ -230,9 +255,12 @@ func describe(config *metasrvpb.RegionConfig) string {
 	text := fmt.Sprintf("version %d in epoch %d", config.GetConfVersion(), config.GetLeaderEpoch())
 	for _, r := range config.GetReplicas() {
 		role := "is out of sync"
-		if r.GetReplicaId() == config.GetLeaderReplicaId() {
+		switch {
+		case r.GetReplicaId() == config.GetLeaderReplicaId():
 			role = "leads"
-		} else if r.GetInSync() {
+		case r.GetEligible():
+			role = "is eligible"
+		case r.GetInSync():
 			role = "is in sync"
 		}
 		text += fmt.Sprintf(", node %d (replica %d) %s", r.GetPeer().GetId(), r.GetReplicaId(), role)
@@ -245,7 +273,16 @@ func describe(config *metasrvpb.RegionConfig) string {
 
 func inSyncSet(config *metasrvpb.RegionConfig) (ids []uint64) {
 	for _, r := range config.GetReplicas() {
-		if r.GetInSync() {
+		if r.GetInSync() && !r.GetEligible() {
+			ids = append(ids, r.GetReplicaId())
+		}
+	}
+	return ids
+}
+
+func eligibleSet(config *metasrvpb.RegionConfig) (ids []uint64) {
+	for _, r := range config.GetReplicas() {
+		if r.GetEligible() {
 			ids = append(ids, r.GetReplicaId())
 		}
 	}

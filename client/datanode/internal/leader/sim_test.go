@@ -42,7 +42,7 @@ func TestRandomSchedules(t *testing.T) {
 	t.Logf("%d schedules have reached %v", count, reached)
 	for _, state := range []string{
 		"a fork", "a leader resigns", "a read without a lease", "a write without a lease", "an acknowledged write is saved", "batches overlap",
-		"a leader lacks a staged write", "a restart keeps a lost write",
+		"a leader lacks a staged write", "a restart keeps a lost write", "an eligible replica is elected",
 	} {
 		if reached[state] == 0 && count >= 1000 {
 			t.Errorf("no schedule has reached: %s", state)
@@ -104,6 +104,7 @@ func newCluster(seed, nodes uint64, minInSync uint32, reached map[string]int) *s
 
 func newSchedule(seed uint64, reached map[string]int) *simulation {
 	s := newCluster(seed, []uint64{3, 3, 5}[seed%3], []uint32{1, 1, 2}[seed/3%3], reached)
+	s.metasrv.keepsEligible = seed/9%2 == 0
 	s.leaseFree = s.chance(80)
 	s.loss, s.delay, s.repeat = pick(s, []int{0, 2, 10}), pick(s, []int{0, 5, 25}), pick(s, []int{0, 10})
 	s.distant = s.chance(50)

@@ -16,7 +16,7 @@ import (
 // store. The write follows the log, and ends with the entry last. Append must follow.
 func (l *Leader) Offer(last uint64) (offers []Progress) {
 	for _, f := range l.followers {
-		if f.stageToken == 0 || !f.config.GetInSync() || !f.idle() || f.match != (Position{l.epoch, l.last}) {
+		if f.stageToken == 0 || !f.inSync() || !f.idle() || f.match != (Position{l.epoch, l.last}) {
 			continue
 		}
 		p := f.Progress()

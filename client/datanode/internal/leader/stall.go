@@ -66,7 +66,7 @@ func (f *Follower) isDispensable(advice *metasrvpb.HealthAdvice) bool {
 		case other == f || c.GetLearner():
 		case isExcluded(c, advice):
 			needed = max(needed, 2)
-		case !c.GetInSync():
+		case !other.inSync():
 			return false
 		default:
 			remaining++
@@ -75,8 +75,12 @@ func (f *Follower) isDispensable(advice *metasrvpb.HealthAdvice) bool {
 	return !f.config.GetLearner() && remaining >= needed
 }
 
-// hasStalled reports whether an in-sync follower has lagged for too long.
+// hasStalled reports whether an in-sync follower has lagged for too long, or an eligible follower
+// holds up writes that the minimum allows.
 func (f *Follower) hasStalled() bool {
+	if f.config.GetEligible() {
+		return f.l.hasMinimum()
+	}
 	if !f.config.GetInSync() {
 		return false
 	}
@@ -90,7 +94,7 @@ func (f *Follower) isGone() bool {
 	if !f.disconnected || f.stalledFor-f.transferredFor <= disconnectTimeout || !f.isDispensable(nil) {
 		return false
 	}
-	return slices.ContainsFunc(f.l.followers, func(other *Follower) bool { return other.config.GetInSync() && other.idle() && other.err == nil })
+	return slices.ContainsFunc(f.l.followers, func(other *Follower) bool { return other.inSync() && other.idle() && other.err == nil })
 }
 
 // NodeProber finds restarts of other nodes, and then probes all followers there. Otherwise an idle

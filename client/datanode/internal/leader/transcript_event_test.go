@@ -79,10 +79,12 @@ func (e *event) config(epoch uint64) *metasrvpb.RegionConfig {
 		LeaderEpoch: epoch, LeaderReplicaId: 1, ConfVersion: e.number("version", 1), MinInSyncReplicas: uint32(e.number("min", 1)),
 		Lineage: &metasrvpb.Lineage{Sealed: e.has("sealed")},
 	}
-	for _, role := range []string{"in-sync", "out-of-sync", "learner"} {
+	for _, role := range []string{"in-sync", "eligible", "out-of-sync", "learner"} {
 		for _, id := range e.list(role) {
 			peer := &metasrvpb.Peer{Id: id, Addr: fmt.Sprintf("node-%d", id)}
-			c.Replicas = append(c.Replicas, &metasrvpb.ReplicaConfig{ReplicaId: id, Peer: peer, InSync: role == "in-sync", Learner: role == "learner"})
+			c.Replicas = append(c.Replicas, &metasrvpb.ReplicaConfig{
+				ReplicaId: id, Peer: peer, InSync: role == "in-sync" || role == "eligible", Eligible: role == "eligible", Learner: role == "learner",
+			})
 		}
 	}
 	return c

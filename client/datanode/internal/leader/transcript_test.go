@@ -262,6 +262,7 @@ func (s *transcript) result(e *event) {
 	result := &metasrvpb.InSyncResult{
 		ReplicaId: 1, Refused: e.value("refused"),
 		LeaderEpoch: e.number("epoch", s.epoch), ConfVersion: e.number("version", 0), InSyncReplicaIds: e.list("in-sync"),
+		EligibleReplicaIds: e.list("eligible"),
 	}
 	if of == 0 || of > uint64(len(s.asked)) {
 		s.err = fmt.Errorf("the leader has asked for only %d changes", len(s.asked))

@@ -2,6 +2,7 @@ package leader
 
 import (
 	"cmp"
+	"errors"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -83,13 +84,14 @@ func (l *Leader) Append(w Write) *Request {
 
 // awaitWrite decides whether a write is acknowledged.
 func awaitWrite(l *Leader, r *Request, now Now) error {
-	if err := l.awaitFollowers(r, now, replicationTimeout+r.grace, r.hasWrite); err != nil {
+	err := l.awaitFollowers(r, now, replicationTimeout+r.grace, r.hasWrite)
+	if err != nil && !errors.Is(err, metasrv.ErrTooFewInSync) {
 		return err
 	}
 	if l.checkLease(now.Lease, true) != nil {
 		return metasrv.ErrOutcomeUnknown.With("the lease of region %s in epoch %d ended before the write was complete", l.region, l.epoch)
 	}
-	if err := l.checkMinInSync(); err != nil {
+	if err := cmp.Or(l.checkMinInSync(), err); err != nil {
 		return metasrv.ErrOutcomeUnknown.With("a follower failed during the write: %v", err)
 	}
 	return nil

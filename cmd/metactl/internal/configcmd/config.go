@@ -62,13 +62,22 @@ var clusterSettings = []clusterSetting{
 		return &metasrvpb.ConfigureRequest{Change: &metasrvpb.ConfigureRequest_MinInSyncReplicas{MinInSyncReplicas: n}}, shown, err
 	}},
 	{"zone-failover", func(value string) (*metasrvpb.ConfigureRequest, string, error) {
-		on, known := map[string]bool{"on": true, "true": true, "off": false, "false": false}[strings.ToLower(value)]
-		if !known {
-			return nil, "", usage.Errorf("%q is neither on nor off", value)
-		}
-		return &metasrvpb.ConfigureRequest{Change: &metasrvpb.ConfigureRequest_ZoneFailover{ZoneFailover: on}}, onOff(on), nil
+		on, err := parseOnOff(value)
+		return &metasrvpb.ConfigureRequest{Change: &metasrvpb.ConfigureRequest_ZoneFailover{ZoneFailover: on}}, onOff(on), err
 	}},
 	{"state-quota", stateQuotaRequest},
+	{"eligible-leader-replicas", func(value string) (*metasrvpb.ConfigureRequest, string, error) {
+		on, err := parseOnOff(value)
+		return &metasrvpb.ConfigureRequest{Change: &metasrvpb.ConfigureRequest_EligibleLeaderReplicas{EligibleLeaderReplicas: on}}, onOff(on), err
+	}},
+}
+
+func parseOnOff(value string) (bool, error) {
+	on, known := map[string]bool{"on": true, "true": true, "off": false, "false": false}[strings.ToLower(value)]
+	if !known {
+		return false, usage.Errorf("%q is neither on nor off", value)
+	}
+	return on, nil
 }
 
 func onOff(on bool) string {
@@ -128,6 +137,9 @@ until then. With 0, the default, the data is deleted at once. A change applies t
 
 min-in-sync-replicas: how many in-sync replicas a region needs to accept writes, by default 1. Use 2 with three replicas, so that no
 acknowledged write is on only one disk. "metactl table alter" gives a table its own minimum.
+
+eligible-leader-replicas: on or off, by default off. If it is on, the last replicas that leave a region below its minimum can still
+be elected without data loss. In return, such a region may refuse reads too. Use it with a minimum of 2. A change applies to later failures.
 
 state-quota: a size such as 512MiB, by default none. While the state has that size, requests that add keys or tables are refused.
 Deletes, leases and failover go on. Use a quarter of the smallest member's container memory, or an eighth of its machine's memory.
@@ -211,4 +223,5 @@ func describeSettings(resp *metasrvpb.GetConfigResponse, row func(name, value st
 	row("zone-failover", onOff(set.GetZoneFailover()))
 	row("min-in-sync-replicas", output.Number(max(1, set.GetMinInSyncReplicas())))
 	row("state-quota", describeStateQuota(resp))
+	row("eligible-leader-replicas", onOff(set.GetEligibleLeaderReplicas()))
 }

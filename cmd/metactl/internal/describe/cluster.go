@@ -87,6 +87,8 @@ func LeaderAndFollowers(r *metasrvpb.RegionInfo) (leader *metasrvpb.Replica, oth
 		switch {
 		case rep.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER:
 			text += " learner"
+		case rep.GetEligible():
+			text += " not in sync but eligible"
 		case !rep.InSync:
 			text += " not in sync"
 		}

@@ -73,6 +73,8 @@ func (s *Service) Configure(ctx context.Context, req *metasrvpb.ConfigureRequest
 		command.Change = &storagepb.ConfigureCluster_MinInSyncReplicas{MinInSyncReplicas: change.MinInSyncReplicas}
 	case *metasrvpb.ConfigureRequest_ZoneFailover:
 		command.Change = &storagepb.ConfigureCluster_ZoneFailover{ZoneFailover: change.ZoneFailover}
+	case *metasrvpb.ConfigureRequest_EligibleLeaderReplicas:
+		command.Change = &storagepb.ConfigureCluster_EligibleLeaderReplicas{EligibleLeaderReplicas: change.EligibleLeaderReplicas}
 	case *metasrvpb.ConfigureRequest_StateQuotaBytes:
 		command.Change = &storagepb.ConfigureCluster_StateQuotaBytes{StateQuotaBytes: change.StateQuotaBytes}
 	default:
@@ -107,6 +109,9 @@ func (s *Service) toClusterConfig(c *storagepb.ClusterConfig) *metasrvpb.Cluster
 	}
 	if c.GetZoneFailover() {
 		out.ZoneFailover = new(true)
+	}
+	if c.GetEligibleLeaderReplicas() {
+		out.EligibleLeaderReplicas = new(true)
 	}
 	if bytes := c.GetStateQuotaBytes(); bytes > 0 {
 		out.StateQuotaBytes = &bytes

@@ -190,7 +190,11 @@ func (l *regionLister) fillReplica(out *replicaBuffer, region *storagepb.RegionR
 	node := metasrv.NodeID(r.GetNodeId())
 	out.ReplicaId = r.GetReplicaId()
 	out.Peer = l.Peer(node)
-	out.InSync = r.GetInSync()
+	out.InSync = router.CountsAsInSync(r)
+	out.Eligible = nil
+	if r.GetEligible() {
+		out.Eligible = new(true)
+	}
 	out.Lost = l.HasStorageChanged(r)
 	out.Stat = nil
 	switch {

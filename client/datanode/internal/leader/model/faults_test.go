@@ -30,6 +30,7 @@ const (
 const (
 	election = "REPLICAS=2 WRITES=1 CHANGES=0 READS=1"
 	join     = "REPLICAS=2 WRITES=1 EPOCHS=1 FIRST_IN_SYNC=1 RESTARTS=1"
+	eligible = "REPLICAS=2 WRITES=1 READS=1 MIN_IN_SYNC=2 ELIGIBLE=1"
 	oldDisk  = "REPLICAS=2 CHANGES=0 FORKS=1 SETBACKS=1"
 	staging  = "REPLICAS=2 WRITES=3 ELECTIONS=0 CHANGES=0 RESTARTS=1 FORKS=1 STAGING=1"
 	removal  = "REPLICAS=2 EPOCHS=1 FORKS=1 SETBACKS=1 MOVES=1"
@@ -55,6 +56,16 @@ var faults = []fault{
 		name:     "no check of the minimum before the acknowledgement",
 		original: " && HAS_MINIMUM(r)", mutated: "",
 		bounds: "REPLICAS=2 WRITES=1 EPOCHS=1 MIN_IN_SYNC=2", property: minimum,
+	},
+	{
+		name:     "a leader commits without its eligible replicas",
+		original: "((ELECTABLE(leader[r].config) | ", mutated: "((leader[r].config.inSync | ",
+		bounds: eligible, property: complete,
+	},
+	{
+		name:     "a read without a lease asks no eligible replica",
+		original: "SUBSET(REQUIRED(r), read.probed)", mutated: "SUBSET(REQUIRED(r) & ~leader[r].config.eligible, read.probed)",
+		bounds: eligible, property: fenced,
 	},
 	{
 		name:     "a staged write is a part of the log at once",
@@ -113,7 +124,7 @@ var faults = []fault{
 	},
 	{
 		name:     "writes wait for a joining follower only after the result",
-		original: "(leader[r].config.inSync | leader[r].pending)", mutated: "leader[r].config.inSync",
+		original: "(ELECTABLE(leader[r].config) | leader[r].pending)", mutated: "ELECTABLE(leader[r].config)",
 		bounds: join, property: complete,
 	},
 	{

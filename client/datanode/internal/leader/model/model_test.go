@@ -18,6 +18,8 @@ type search struct {
 var searches = []search{
 	{"elections", "EPOCHS=3 CHANGES=0 READS=1", "WriteWithoutLease ReadWithoutLease"},
 	{"minimum", "FIRST_IN_SYNC=2 MIN_IN_SYNC=2", "Join WriteWithoutLease"},
+	{"eligible", "FIRST_IN_SYNC=2 MIN_IN_SYNC=2 ELIGIBLE=1 WRITES=1 READS=1", "EligibleElection Join EndRead"},
+	{"eligible-forks", "REPLICAS=2 MIN_IN_SYNC=2 ELIGIBLE=1 WRITES=1 EPOCHS=3 RESTARTS=1 FORKS=1", "EligibleElection Fork"},
 	{"changes", "WRITES=1 EPOCHS=1 CHANGES=2 RESTARTS=1", "Join OvertakenResult Restart"},
 	{"restarts", "REPLICAS=2 WRITES=1 CHANGES=2 RESTARTS=1 READS=1", "Join ReadWithoutLease Restart"},
 	{"unclean", "REPLICAS=2 READS=1 UNCLEAN=1", "UncleanElection EndRead"},

@@ -53,6 +53,9 @@
 #ifndef MIN_IN_SYNC
 #define MIN_IN_SYNC 1 /* the in-sync replicas that a write needs */
 #endif
+#ifndef ELIGIBLE
+#define ELIGIBLE 0 /* 1: the replicas that leave a set below the minimum can still be elected */
+#endif
 #ifndef REPLICAS
 #define REPLICAS 3 /* the replicas that ever exist, 2 or 3 */
 #endif
@@ -97,7 +100,8 @@ typedef Config {
   byte epoch;
   byte version; /* conf_version */
   byte members;
-  byte inSync
+  byte inSync;
+  byte eligible /* disjoint from inSync */
 }
 
 /* metasrv's record of the region. A configuration has the forks up to its epoch. */
@@ -173,7 +177,8 @@ typedef Result {
   byte to;
   byte askedVersion;
   byte version;
-  byte inSync
+  byte inSync;
+  byte eligible
 }
 Result result;
 
@@ -213,8 +218,11 @@ byte i;
 #define GRANTED(r)   (leader[r].lease != NO_LEASE)
 #define FOLLOWERS(r) (leader[r].config.members & ~ONLY(r))
 
-/* The required followers are the in-sync set, and the replicas whose addition is pending. */
-#define REQUIRED(r) ((leader[r].config.inSync | leader[r].pending) & ~ONLY(r))
+/* metasrv may elect these replicas without data loss. */
+#define ELECTABLE(c) (c.inSync | c.eligible)
+
+/* The required followers are those that can be elected, and the replicas whose addition is pending. */
+#define REQUIRED(r) ((ELECTABLE(leader[r].config) | leader[r].pending) & ~ONLY(r))
 
 /* REACHED is the set of followers that have acknowledged the entry seq. */
 #define REACHED(r, seq) ((leader[r].match[0] >= (seq)) | (leader[r].match[1] >= (seq)) << 1 | (leader[r].match[2] >= (seq)) << 2)
@@ -262,14 +270,22 @@ inline copyConfig(target, source) {
   target.epoch = source.epoch;
   target.version = source.version;
   target.members = source.members;
-  target.inSync = source.inSync
+  target.inSync = source.inSync;
+  target.eligible = source.eligible
 }
 
 inline clearConfig(target) {
   target.epoch = 0;
   target.version = 0;
   target.members = 0;
-  target.inSync = 0
+  target.inSync = 0;
+  target.eligible = 0
+}
+
+/* setInSync replaces the in-sync set of the region. */
+inline setInSync(set) {
+  region.eligible = (ELIGIBLE && COUNT(set) < MIN_IN_SYNC -> ELECTABLE(region) & ~(set) : 0);
+  region.inSync = set
 }
 
 inline copyDisk(target, source) {
@@ -306,7 +322,8 @@ inline clearResult() {
   result.to = 0;
   result.askedVersion = 0;
   result.version = 0;
-  result.inSync = 0
+  result.inSync = 0;
+  result.eligible = 0
 }
 
 inline clearRead() {
@@ -841,7 +858,8 @@ inline respond() {
     result.to = request.from;
     result.askedVersion = request.version;
     result.version = region.version;
-    result.inSync = region.inSync
+    result.inSync = region.inSync;
+    result.eligible = region.eligible
   :: else
   fi;
   clearRequest()
@@ -856,7 +874,7 @@ inline CommitChange() {
     :: !SUBSET(request.inSync, region.inSync) -> event(Join, request.from)
     :: else
     fi;
-    region.inSync = request.inSync;
+    setInSync(request.inSync);
     region.version++;
     /* A fork begins an epoch. No lease has to end, because the same process goes on. */
     if
@@ -892,6 +910,7 @@ inline HandleResult(r) {
       :: result.version == leader[r].config.version + 1 && result.inSync == leader[r].pending && result.inSync != leader[r].config.inSync ->
         leader[r].config.version = result.version;
         leader[r].config.inSync = result.inSync;
+        leader[r].config.eligible = result.eligible;
         endChange(r)
       :: else
       fi;
@@ -986,16 +1005,20 @@ inline ExpireLease(r) {
 /* If replicas 1 and 2 start alike, the search needn't try both in the first election. */
 #define IS_MIRROR_IMAGE(r) (r == 2 && region.epoch == 1 && FIRST_IN_SYNC == 3)
 
-/* metasrv elects an in-sync replica after the last lease, and takes failed replicas out of the set. */
+/* metasrv elects an in-sync or eligible replica after the last lease, and takes failed replicas out of the set. */
 inline Elect(r, failed) {
   d_step {
-    HAS((UNCLEAN -> region.members : region.inSync), r) && !HAS(failed, r) && leader[regionLeader].lease != VALID &&
+    HAS((UNCLEAN -> region.members : ELECTABLE(region)), r) && !HAS(failed, r) && leader[regionLeader].lease != VALID &&
     MAY_ELECT && !IS_MIRROR_IMAGE(r) ->
     step(Elect, r);
     if
-    :: !HAS(region.inSync, r) ->
+    :: HAS(region.eligible, r) ->
+      event(EligibleElection, r);
+      setInSync(ONLY(r))
+    :: !HAS(ELECTABLE(region), r) ->
       event(UncleanElection, r);
       mayLoseWrites = true;
+      region.eligible = 0;
       region.inSync = ONLY(r)
     :: else -> region.inSync = region.inSync & ~(failed)
     fi;
@@ -1012,7 +1035,7 @@ inline ShrinkSet(r) {
   d_step {
     regionLeader != r && HAS(region.inSync, r) && MAY_CHANGE(region) ->
     step(ShrinkSet, r);
-    region.inSync = region.inSync & ~ONLY(r);
+    setInSync((region.inSync & ~ONLY(r)));
     region.version++
   }
 }
@@ -1036,6 +1059,7 @@ inline RemoveReplica(r) {
     step(RemoveReplica, r);
     region.members = region.members & ~ONLY(r);
     region.inSync = region.inSync & ~ONLY(r);
+    region.eligible = region.eligible & ~ONLY(r);
     region.version++
   }
 }
@@ -1155,7 +1179,7 @@ end:
 
 /* ---- Invariants and the initial state ---- */
 
-#define IS_COMPLETE(r) (!HAS(region.inSync, r) || SUBSET(observed, disk[r].log))
+#define IS_COMPLETE(r) (!HAS(ELECTABLE(region), r) || SUBSET(observed, disk[r].log))
 #define ON_A_DISK(w)   HAS(disk[0].log | disk[1].log | disk[2].log | disk[0].staged | disk[1].staged | disk[2].staged, w)
 #define COLLIDE(v, w)  (ON_A_DISK(v) && ON_A_DISK(w) && position[v] == position[w])
 
