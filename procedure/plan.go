@@ -33,12 +33,16 @@ type View struct {
 	Lost, Gone func(*storagepb.ReplicaRecord) bool
 	// Serves reports whether the replica is actively serving as the region leader.
 	Serves func(*storagepb.ReplicaRecord) bool
+	// NeededForStop returns a node whose reserved stop relies on the replica, or 0. It may be nil.
+	NeededForStop func(*storagepb.ReplicaRecord) uint64
 	// Prefer picks the best next region leader from the eligible replicas.
 	Prefer func(eligible []*storagepb.ReplicaRecord) *storagepb.ReplicaRecord
 	// LeaseOver is true if the region leader's lease has expired and will not be renewed.
 	LeaseOver bool
 	// RaisesWatermark is true if the removal of a replica raises the low watermark of the region.
 	RaisesWatermark bool
+	// RecordsEpochStarts is true if an election may name the log of its replica.
+	RecordsEpochStarts bool
 	// Limits holds the step timeouts.
 	Limits Limits
 }
@@ -129,6 +133,8 @@ type Decision struct {
 	Step *storagepb.StepProcedure
 	// Waiting describes, for operators, what the procedure is waiting for.
 	Waiting string
+	// endsByItself is true if the wait has its own limit, so that the step doesn't time out.
+	endsByItself bool
 }
 
 // IsAwaitingDemotion reports whether r is waiting for the region leader to step down. If so, the
@@ -154,7 +160,7 @@ func Plan(r *storagepb.ProcedureRecord, v View) Decision {
 		return p.rollBack("given up after %d attempts: %s", r.Attempts, d.Step.Error)
 	}
 	limit := state.LeaderTime(r.StepTimeoutMs)
-	if since := state.LeaderTime(r.StepSinceMs); d.Step == nil && limit > 0 && v.Now > since+limit {
+	if since := state.LeaderTime(r.StepSinceMs); d.Step == nil && !d.endsByItself && limit > 0 && v.Now > since+limit {
 		return p.rollBack("given up after waiting %s for %s", time.Duration(r.StepTimeoutMs)*time.Millisecond, d.Waiting)
 	}
 	return d

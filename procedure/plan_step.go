@@ -118,11 +118,16 @@ func (p planContext) awaitDemotion() Decision {
 	if !p.hasLeaderStopped() {
 		return waitFor("the region leader to stop, at the latest when its lease ends")
 	}
-	return p.advanceTo(stepAwaitPromotion, electReplicaChange(target))
+	return p.advanceTo(stepAwaitPromotion, p.electReplicaChange(target))
 }
 
-func electReplicaChange(r *storagepb.ReplicaRecord) *storagepb.RegionChange {
-	return &storagepb.RegionChange{Change: &storagepb.RegionChange_Elect{Elect: &storagepb.ElectReplica{ReplicaId: r.ReplicaId}}}
+func (p planContext) electReplicaChange(r *storagepb.ReplicaRecord) *storagepb.RegionChange {
+	elect := &storagepb.ElectReplica{ReplicaId: r.ReplicaId}
+	if p.view.RecordsEpochStarts && !p.isLeader(r) {
+		report := p.view.Report(r)
+		elect.LogEnd = &storagepb.LogEnd{Epoch: report.LogEpoch, Sequence: report.LogSequence}
+	}
+	return &storagepb.RegionChange{Change: &storagepb.RegionChange_Elect{Elect: elect}}
 }
 
 // awaitPromotion waits until the target reports that it leads, and then returns next.
@@ -145,6 +150,8 @@ func (p planContext) removeSource() Decision {
 	switch {
 	case source == nil:
 		return p.finishSuccessfully()
+	case p.neededForStop(source) != 0:
+		return p.waitForStop(source)
 	case p.mayBeLastCopy(source):
 		return p.waitForLeader()
 	}
@@ -174,6 +181,19 @@ func (p planContext) waitForLeader() Decision {
 		return waitFor("the region to have a leader that can serve it, which node %d can't: an in-sync replica is removed only then", leader.NodeId)
 	}
 	return waitFor("the region to have a leader: an in-sync replica is removed only then")
+}
+
+func (p planContext) neededForStop(r *storagepb.ReplicaRecord) (node uint64) {
+	if p.view.NeededForStop == nil {
+		return 0
+	}
+	return p.view.NeededForStop(r)
+}
+
+func (p planContext) waitForStop(r *storagepb.ReplicaRecord) Decision {
+	d := waitFor("the end of the reserved stop of node %d: until then, the region needs its replica on node %d", p.neededForStop(r), r.NodeId)
+	d.endsByItself = true
+	return d
 }
 
 // handOverTo starts a leader transfer to target by advancing to step DEMOTE. If target is nil, the
@@ -229,6 +249,9 @@ func (p planContext) undo(toRemove *storagepb.ReplicaRecord) Decision {
 		if p.mayBeLastCopy(toRemove) {
 			return p.waitForLeader()
 		}
+		if p.neededForStop(toRemove) != 0 {
+			return p.waitForStop(toRemove)
+		}
 		d.Step.Change = p.removeReplicaChange(toRemove)
 	}
 	return d
@@ -247,9 +270,9 @@ func (p planContext) restoreLeader() (Decision, bool) {
 	case taken && p.awaitsHeartbeat(source):
 		return waitForHeartbeat(source), true
 	case p.region.Demoting && !back:
-		return p.advanceTo(p.record.Step, electReplicaChange(leader)), true
+		return p.advanceTo(p.record.Step, p.electReplicaChange(leader)), true
 	case p.region.Demoting && p.hasLeaderStopped():
-		return p.advanceTo(p.record.Step, electReplicaChange(source)), true
+		return p.advanceTo(p.record.Step, p.electReplicaChange(source)), true
 	case p.region.Demoting:
 		return waitFor("node %d to stop, at the latest when its lease ends", leader.NodeId), true
 	case back:

@@ -38,14 +38,18 @@ func (removeNodePlanner) plan(d *Loop, obs *clusterSnapshot, r *storagepb.Proced
 	began := time.Now()
 	command := &storagepb.ChangeRegions{}
 	waits, lost := 0, 0
+	var reserved error
 	creating, err := router.EachRegionOnNode(obs.View, id, func(_ *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
 		replica := observed.ReplicaOn(region, r.Spec.NodeId)
 		available, expected := obs.countOtherInSyncReplicas(region, replica)
-		switch {
+		switch needed := obs.checkReservedStops(region, replica); {
 		case obs.SharedStore(region) != 0: // any other datanode of the store can get it
 			waits++
 		case router.AwaitsRestore(region):
 			lost++
+		case needed != nil && available+expected > 0:
+			reserved = needed
+			waits++
 		case replica.ReplicaId != region.LeaderReplicaId && (available > 0 || !replica.InSync || obs.IsPermanentlyLost(replica)):
 			command.Changes = append(command.Changes, &storagepb.RegionChange{
 				RegionId: region.RegionId, LeaderEpoch: region.LeaderEpoch, ConfVersion: region.ConfVersion,
@@ -74,7 +78,9 @@ func (removeNodePlanner) plan(d *Loop, obs *clusterSnapshot, r *storagepb.Proced
 		if waits > 0 {
 			why = plural.Count(waits, "region") + " must get another leader first"
 		}
-		if paused := d.HaltReason(obs.View); paused != "" {
+		if reserved != nil {
+			why = reserved.Error()
+		} else if paused := d.HaltReason(obs.View); paused != "" {
 			why += ", but " + paused
 		}
 		d.waitReasons.Store(r.Id, why)

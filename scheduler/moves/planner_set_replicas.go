@@ -67,7 +67,7 @@ func (setReplicasPlanner) nextSubprocedure(d *Loop, obs *clusterSnapshot, spec *
 			return &storagepb.ProcedureSpec{
 				Kind:     metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_REPLICA,
 				RegionId: region.RegionId, NodeId: best.NodeId, ReplicaId: best.ReplicaId,
-			}, 0, cmp.Or(obs.checkNotLastUnblocked(region, best), obs.checkNoPlannedStop(region, best))
+			}, 0, cmp.Or(obs.checkNotLastUnblocked(region, best), obs.checkReservedStops(region, best))
 		}
 	}
 	return nil, 0, nil

@@ -29,6 +29,8 @@ type clusterSnapshot struct {
 	incoming demands
 	// unclean caches allowsUncleanFailover.
 	unclean map[metasrv.TableID]bool
+	// reservedNodes has the nodes with a reserved stop. It is read on first use.
+	reservedNodes map[metasrv.NodeID]bool
 	// repairThrottled reports that the copy budget has throttled a repair in this round.
 	repairThrottled bool
 	// ctx is the context of the request or round that uses the snapshot.
@@ -60,8 +62,10 @@ func (s *clusterSnapshot) procedureView(region *storagepb.RegionRecord, leaseOve
 		Prefer: func(eligible []*storagepb.ReplicaRecord) *storagepb.ReplicaRecord {
 			return s.bestLeader(region, eligible)
 		},
-		Serves: func(r *storagepb.ReplicaRecord) bool { return s.IsReplicaAvailable(region, r) },
-		Limits: s.stepTimeouts(), RaisesWatermark: !unclean && s.View.ClusterVersion() >= watermark.MinVersion,
+		NeededForStop: func(r *storagepb.ReplicaRecord) uint64 { return s.neededForStop(region, r) },
+		Serves:        func(r *storagepb.ReplicaRecord) bool { return s.IsReplicaAvailable(region, r) },
+		Limits:        s.stepTimeouts(), RaisesWatermark: !unclean && s.View.ClusterVersion() >= watermark.MinVersion,
+		RecordsEpochStarts: s.View.ClusterVersion() >= router.EpochStartsMinVersion,
 		Report: func(r *storagepb.ReplicaRecord) procedure.Report {
 			report, ok := s.Tracker.Region(metasrv.NodeID(r.NodeId), metasrv.RegionID(region.RegionId), metasrv.ReplicaID(r.ReplicaId))
 			unfit := s.Tracker.InElectionBackoff(metasrv.NodeID(r.NodeId), metasrv.ReplicaID(r.ReplicaId), s.Now)

@@ -242,7 +242,7 @@ func (s *clusterSnapshot) removeReplicaSpec(r *metasrvpb.RemoveRegionReplica) (*
 		return nil, metasrv.ErrLastReplica.With("replica %d on node %d is the only in-sync replica of region %s that can be reached; bring the other replicas back, or add another one first",
 			replica.ReplicaId, replica.NodeId, metasrv.RegionID(region.RegionId))
 	}
-	if err := cmp.Or(s.checkNotLastUnblocked(region, replica), s.checkNoPlannedStop(region, replica)); err != nil {
+	if err := cmp.Or(s.checkNotLastUnblocked(region, replica), s.checkReservedStops(region, replica)); err != nil {
 		return nil, err
 	}
 	needed := router.Stored(s.View, metasrv.RegionID(region.RegionId).Table()).MinInSync().Replicas

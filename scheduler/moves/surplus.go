@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/internal/stops"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/observed"
@@ -30,7 +29,7 @@ func (s *clusterSnapshot) replicaToRemove(region *storagepb.RegionRecord) *stora
 			return 0
 		case node.Down:
 			return 1
-		case !r.InSync, s.IsBlocked(r):
+		case !router.CountsAsInSync(r), s.IsBlocked(r):
 			return 2
 		case node.Draining, s.checkAbilities(region, r.NodeId) != nil:
 			return 3
@@ -59,19 +58,6 @@ func (s *clusterSnapshot) violationsAfterRemoval(region *storagepb.RegionRecord)
 		harm[uint64(c.nodes[position].ID)] = c.Violations(&without)
 	}
 	return harm
-}
-
-// checkNoPlannedStop returns ErrLastReplica if another node of region was told that it may stop,
-// perhaps only because of the replica that is to be removed.
-func (s *clusterSnapshot) checkNoPlannedStop(region *storagepb.RegionRecord, removed *storagepb.ReplicaRecord) error {
-	reserved := stops.ReservedNodes(s.View, s.loop.Now())
-	for _, r := range region.Replicas {
-		if removed.InSync && r != removed && reserved[metasrv.NodeID(r.NodeId)] {
-			return metasrv.ErrLastReplica.With("region %s needs its replica on node %d while the stop of node %d is reserved",
-				metasrv.RegionID(region.RegionId), removed.NodeId, r.NodeId)
-		}
-	}
-	return nil
 }
 
 // confirmRemainingCopies probes the nodes of the copies that a removal would leave. It returns

@@ -180,3 +180,35 @@ func TestStopOfANodeThatServesWithoutMetasrvIsRefused(t *testing.T) {
 		c.wantVerdict(reserveStop("a", 1), "1 region would have no working in-sync replica")
 	})
 }
+
+func TestMoveWaitsForTheReservedStopOfItsTarget(t *testing.T) {
+	runScenario(t, 2, noRepairs, func(t *testing.T, c *scenario) {
+		region := c.table("t", 1, 1)[0]
+		source, _, free := c.roles(region)
+		target := free[0]
+		c.wantVerdict(&metasrvpb.ReserveStopRequest{NodeIds: []uint64{target.id}, Holder: "a", DurationMs: 3_600_000}, "")
+		if r := c.status(target).GetStopReservation(); r.GetHolder() != "a" || c.status(source).StopReservation != nil {
+			t.Errorf("the reservation of the target is %v", r)
+		}
+		id := c.start(drain(source.id))
+		time.Sleep(10 * time.Minute)
+		if parts := c.parts(id); len(parts) != 1 || !contains(parts[0].GetWaitingFor(), "the end of the reserved stop") {
+			t.Fatalf("the moves of the drain are %v", parts)
+		}
+		_ = target.stop()
+		c.awaitWrites(region)
+		target.start()
+		c.wantEndState(id, done)
+		c.wantLayout(region, target)
+	})
+}
+
+func TestRemovalThatLeavesEnoughReplicasIgnoresAReservedStop(t *testing.T) {
+	runScenario(t, 3, noRepairs, func(_ *testing.T, c *scenario) {
+		region := c.table("t", 1, 3)[0]
+		_, followers, _ := c.roles(region)
+		c.wantVerdict(reserveStop("a", followers[0].id), "")
+		c.run(remove(region, followers[1].id))
+		c.wantRefused(remove(region, c.leaderOf(region).id), precondition("LAST_REPLICA"))
+	})
+}

@@ -3,10 +3,12 @@ package regioncmd
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/complete"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/describe"
@@ -53,6 +55,8 @@ func printRegion(w *output.Printer, resp *metasrvpb.GetRegionResponse) {
 			inSync = "lost"
 		case rep.InSync:
 			inSync = "yes"
+		case rep.GetEligible():
+			inSync = "eligible"
 		}
 		rows, bytes := output.EmptyCell, output.EmptyCell
 		if stat := rep.GetStat(); stat != nil {
@@ -135,8 +139,33 @@ func regionRemoveReplicaCommand(env *ctl.Env) *cobra.Command {
 		if r.NodeId == 0 {
 			return usage.Errorf("--node is missing: the id of the node that has the replica")
 		}
-		return run(cmd, args)
+		leavesOne := leavesOneCopy(cmd.Context(), env, args[0], r.NodeId)
+		err := run(cmd, args)
+		if err == nil && leavesOne {
+			env.Err.Printf("Warning: region %s keeps only one in-sync replica. The next failure or restart of its node stops the region.\n", args[0])
+		}
+		return err
 	}
 	cmd.Example = "  metactl region remove-replica 1024/0 --node 4"
 	return cmd
+}
+
+// leavesOneCopy reports whether a region has two in-sync replicas, one of which is on node. It
+// returns false after an error, because the answer is only for a warning.
+func leavesOneCopy(ctx context.Context, env *ctl.Env, region string, node uint64) bool {
+	id, err := parse.RegionID(region)
+	if err != nil {
+		return false
+	}
+	var inSync []uint64
+	_ = env.WithClientTimeout(ctx, func(ctx context.Context, c *client.Client) error {
+		resp, err := c.Cluster().GetRegion(ctx, &metasrvpb.GetRegionRequest{RegionId: id})
+		for _, r := range resp.GetRegion().GetReplicas() {
+			if r.GetInSync() {
+				inSync = append(inSync, r.GetPeer().GetId())
+			}
+		}
+		return err
+	})
+	return len(inSync) == 2 && slices.Contains(inSync, node)
 }
