@@ -65,6 +65,11 @@ type Config struct {
 	InitialClusterState ClusterState
 	// Auto holds the settings of ClusterAuto.
 	Auto AutoConfig
+	// Autopilot applies while this member is the metasrv leader.
+	Autopilot Autopilot
+	// ReservedStops, if set, returns the members whose stop is reserved. A membership change is
+	// refused if it would cost the majority together with these stops.
+	ReservedStops func() []string
 	// ExpectedClusterID, unless 0, is the only cluster that the member opens or joins. It prevents
 	// a bootstrap.
 	ExpectedClusterID uint64

@@ -70,6 +70,7 @@ func (n *Node) startLeaderTerm(ctx context.Context) (end func()) {
 		own.Go(func() { n.duties.expireSessions(ctx, l) })
 		own.Go(func() { n.duties.raiseClusterVersion(ctx, l) })
 		own.Go(func() { n.members.runPlannedPromotions(ctx) })
+		own.Go(func() { n.runAutopilot(ctx) })
 		own.Go(func() { n.steering.run(ctx) })
 		if err := n.cfg.Duties(ctx, l); err != nil && ctx.Err() == nil {
 			n.life.fail(err)

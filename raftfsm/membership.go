@@ -45,6 +45,8 @@ type membership struct {
 	versions  *versionGate
 	transfer  *leaderTransfer
 	auditor   JoinAuditor
+	// reservedStops is Config.ReservedStops.
+	reservedStops func() []string
 
 	// changeLock is a channel-based mutex, held during a membership change or a leadership
 	// transfer.
@@ -123,6 +125,13 @@ func (ms *membership) update(ctx context.Context, server Server, change MemberCh
 	}
 	if err := c.checkAddressFree(server); err != nil {
 		return 0, err
+	}
+	if isVoter(s) {
+		moved := s
+		moved.Address = raft.ServerAddress(server.RaftAddr)
+		if err := ms.checkReservedStops(ctx, append(c.votersWithout(s.ID), moved), s.ID); err != nil {
+			return 0, err
+		}
 	}
 	if server.ID == ms.id && len(ms.group.voters()) > 1 { // the only voter can't hand the leadership over
 		return 0, ms.transferLeadershipAndRedirect(ctx, c, change, "changes its address")

@@ -82,7 +82,8 @@ func (ms *membership) addOrReplace(ctx context.Context, server Server, mayReplac
 		if wait := c.checkReplacement(old, mayReplace); wait.reason != "" {
 			return wait, nil
 		}
-		if err := c.removeLostMember(ctx, old); err != nil {
+		audit := func(id string, err error) { ms.auditJoin("RemoveMember", id, server.RaftAddr, err) }
+		if err := c.removeLostMember(ctx, old, audit); err != nil {
 			return joinWait{}, err
 		}
 		ms.log.Warn("member removed, because a member with an empty data folder replaces it", "removed", string(old.ID), "successor", server.ID)
@@ -142,7 +143,8 @@ func (c *membershipTx) runningReplacement() string {
 }
 
 // removeLostMember removes old if a majority works without it, and updates c for a further change.
-func (c *membershipTx) removeLostMember(ctx context.Context, old raft.Server) error {
+// It calls audit with the result of the removal.
+func (c *membershipTx) removeLostMember(ctx context.Context, old raft.Server, audit func(id string, err error)) error {
 	ms := c.members
 	if isVoter(old) {
 		if err := ms.checkQuorumAfterRemoval(ctx, c, old, RemoveMemberOptions{}); err != nil {
@@ -150,7 +152,7 @@ func (c *membershipTx) removeLostMember(ctx context.Context, old raft.Server) er
 		}
 	}
 	index, err := c.remove(ctx, old, MemberChangeOptions{})
-	ms.auditJoin("RemoveMember", string(old.ID), string(old.Address), err)
+	audit(string(old.ID), err)
 	if err != nil {
 		return err
 	}

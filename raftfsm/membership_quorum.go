@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/hashicorp/raft"
@@ -15,14 +16,12 @@ import (
 // checkQuorumAfterRemoval returns ErrQuorumAtRisk if removing the given voter would lose the
 // quorum, or leave too few voters to tolerate a failure.
 func (ms *membership) checkQuorumAfterRemoval(ctx context.Context, c *membershipTx, removed raft.Server, allowed RemoveMemberOptions) error {
-	var remaining []Server
-	for _, s := range c.servers.Servers {
-		if isVoter(s) && s.ID != removed.ID {
-			remaining = append(remaining, Server{ID: string(s.ID), RaftAddr: string(s.Address)})
-		}
-	}
+	remaining := c.votersWithout(removed.ID)
 	if len(remaining) == 0 {
 		return metasrv.ErrQuorumAtRisk.With("member %s is the only voter. Promote another member first", removed.ID)
+	}
+	if err := ms.checkReservedStops(ctx, remaining, removed.ID); err != nil {
+		return err
 	}
 	if len(remaining) == minVoters-1 && !allowed.Shrink && ms.isReachable(ctx, removed) {
 		return metasrv.ErrQuorumAtRisk.With("without member %s the cluster has %d voters, and the loss of one more stops writes. "+
@@ -31,18 +30,30 @@ func (ms *membership) checkQuorumAfterRemoval(ctx context.Context, c *membership
 	if allowed.Force {
 		return nil
 	}
-	var silent []string
-	for i, resp := range ms.peers.fetchClusterInfos(ctx, remaining) {
-		if remaining[i].ID != ms.id && (resp.GetMemberId() != remaining[i].ID || resp.GetClusterId() != ms.self.identity().Cluster) {
-			silent = append(silent, remaining[i].ID)
-		}
-	}
+	silent := ms.silentAmong(ctx, remaining)
 	live, need := len(remaining)-len(silent), len(remaining)/2+1
 	if live >= need {
 		return ms.checkDiskSpaceAfterRemoval(ctx, removed, need)
 	}
 	return metasrv.ErrQuorumAtRisk.With("without member %s the cluster has %d voters and needs %d of them, but only %d answer (silent: %s). "+
 		"Writes would stop. Start the silent members again, or remove one of them first", removed.ID, len(remaining), need, live, strings.Join(silent, ", "))
+}
+
+// silentAmong returns the ids of the servers that don't respond at their addresses as members of
+// this cluster.
+func (ms *membership) silentAmong(ctx context.Context, servers []raft.Server) (silent []string) {
+	var asked []Server
+	for _, s := range servers {
+		if string(s.ID) != ms.id || !slices.Contains(ms.group.configuration().Servers, s) {
+			asked = append(asked, Server{ID: string(s.ID), RaftAddr: string(s.Address)})
+		}
+	}
+	for i, resp := range ms.peers.fetchClusterInfos(ctx, asked) {
+		if resp.GetMemberId() != asked[i].ID || resp.GetClusterId() != ms.self.identity().Cluster {
+			silent = append(silent, asked[i].ID)
+		}
+	}
+	return silent
 }
 
 // checkDiskSpaceAfterRemoval returns ErrQuorumAtRisk if removing the given voter would leave less

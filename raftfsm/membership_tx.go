@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -58,6 +59,11 @@ func (c *membershipTx) member(id string) (raft.Server, error) {
 		return s, nil
 	}
 	return raft.Server{}, metasrv.ErrMemberNotFound.With("there is no member %q", id)
+}
+
+// votersWithout returns the voters other than id.
+func (c *membershipTx) votersWithout(id raft.ServerID) []raft.Server {
+	return slices.DeleteFunc(slices.Clone(c.servers.Servers), func(s raft.Server) bool { return !isVoter(s) || s.ID == id })
 }
 
 // checkAddressFree returns an error if server.RaftAddr is another member's raft address, or any

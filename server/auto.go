@@ -66,7 +66,7 @@ func (c *Config) MemberID() string {
 
 // validateAuto checks the settings that belong to raftfsm.ClusterAuto.
 func (c *Config) validateAuto() error {
-	errs := []error{validateLongestLease(c.LongestLease)}
+	errs := []error{validateLongestLease(c.LongestLease), c.validateAutopilot()}
 	needsAuto := func(flag string, isSet bool) {
 		if isSet && c.InitialClusterState != raftfsm.ClusterAuto {
 			errs = append(errs, flagError(flag, "needs --initial-cluster-state auto"))

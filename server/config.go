@@ -67,6 +67,8 @@ type Config struct {
 	Peers             []string
 	LookupHost        func(ctx context.Context, host string) ([]string, error)
 	ReplaceLostMember bool
+	// Autopilot removes dead members that others have replaced.
+	Autopilot raftfsm.Autopilot
 	// RestoreFrom is a backup, a location of backups, or "datanodes". If all members are empty, the
 	// first initial member restores it, once for each RestoreID. That Server then fails with
 	// raftfsm.ErrRestored, and the caller must start it again.
@@ -194,6 +196,7 @@ func Default() Config {
 		RaftAddr:            DefaultRaftAddr,
 		HTTPAddr:            DefaultHTTPAddr,
 		InitialClusterState: raftfsm.ClusterNew,
+		Autopilot:           raftfsm.Autopilot{DeadMemberTimeout: raftfsm.DefaultDeadMemberTimeout},
 		LogStore:            logstore.Bolt,
 		Limits:              DefaultLimits(),
 		Backups:             DefaultBackups(),

@@ -53,6 +53,8 @@ func openNode(s *Server) (Node, error) {
 		InitialCluster:      initial,
 		InitialClusterState: cfg.InitialClusterState,
 		Auto:                cfg.autoConfig(s.auditor),
+		Autopilot:           cfg.Autopilot,
+		ReservedStops:       s.monitor.StoppingMembers,
 		ExpectedClusterID:   cfg.ExpectedClusterID,
 		AloneAfter:          singleMemberBootstrapDelay(cfg.RaftAddr),
 		Appliers:            Appliers(),

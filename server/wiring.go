@@ -106,7 +106,7 @@ func (s *Server) serveHTTP() {
 		AllowedHosts: s.cfg.HTTPAllowedHosts, TLS: s.tls, AllowRemote: s.cfg.Auth || s.cfg.HTTPAllowUnauthenticated,
 		Upgraded: s.dir.predatesConsole,
 	}
-	handler := web.NewProbes(s.monitor.Liveness, s.monitor.Readiness, web.NewHealth(s.monitor, s.relay), s.registry, guard)
+	handler := web.NewProbes(s.monitor.Liveness, s.readinessProbe(), web.NewHealth(s.monitor, s.relay), s.registry, guard)
 	if !s.cfg.HTTPProbesOnly {
 		handler = gate.Mount(gateway.New(s.relay, s.cpu), console.New(s.relay), handler)
 	}

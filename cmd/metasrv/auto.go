@@ -20,6 +20,10 @@ func (m *serverFlags) addAutoFlags(flags *pflag.FlagSet) {
 		"`HOST:PORT,…` with auto: further raft addresses that a member without data asks. A name stands for all of its IP addresses")
 	flags.BoolVar(&cfg.ReplaceLostMember, "replace-lost-member", false,
 		"with auto: let a member without data replace the silent member that has its raft address")
+	flags.IntVar(&cfg.Autopilot.ExpectedMembers, "expected-members", 0,
+		"`N` number of members that the cluster should have. A dead voter is removed while there are more voters (default none)")
+	flags.DurationVar(&cfg.Autopilot.DeadMemberTimeout, "dead-member-timeout", raftfsm.DefaultDeadMemberTimeout,
+		"`DURATION` with --expected-members: how long a member must be silent before it counts as dead")
 	flags.StringVar(&m.expectedCluster, expectClusterFlag, "",
 		"`ID` never bootstrap a cluster, and never open, join or restore another one than this (default none)")
 	flags.StringVar(&cfg.RestoreFrom, "restore-from", "",

@@ -29,7 +29,7 @@ type autoCluster struct {
 	dir  string
 	// config is the configuration of the next starts.
 	config   server.Config
-	machines [5]autoMachine
+	machines [8]autoMachine
 	// dnsDown makes the name in Config.Peers unresolvable.
 	dnsDown atomic.Bool
 	// staleAddr is a raft address whose dials hang, or nil.
@@ -72,11 +72,18 @@ func inAutoCluster(t *testing.T, test func(t *testing.T, c *autoCluster)) {
 		c.config.InitialClusterState, c.config.ReplaceLostMember = raftfsm.ClusterAuto, true
 		c.config.Peers, c.config.LookupHost = []string{"members:2"}, c.lookupHost
 		c.setInitialMembers(3)
-		c.wipe(0, 1, 2, 3, 4)
+		c.wipe(c.allMachines()...)
 		defer c.zombies.Wait()
-		defer c.kill(0, 1, 2, 3, 4)
+		defer c.kill(c.allMachines()...)
 		test(t, c)
 	})
+}
+
+func (c *autoCluster) allMachines() (all []int) {
+	for i := range c.machines {
+		all = append(all, i)
+	}
+	return all
 }
 
 func (c *autoCluster) check(err error) {

@@ -15,7 +15,8 @@ import (
 )
 
 // A minority loses its folders again and again, while any member is killed or cut off. The cluster
-// becomes whole without an operator, and has each acknowledged write.
+// becomes whole without an operator, and has each acknowledged write. Then machines are replaced by
+// others with new addresses.
 func TestAutoSchedules(t *testing.T) {
 	suite.Simulation(t)
 	first, count := seed.Base(t), number(t, "SCHEDULES", 2)
@@ -31,6 +32,7 @@ func TestAutoSchedules(t *testing.T) {
 
 func (c *autoCluster) runSchedule(r *rand.Rand) {
 	size := 3 + 2*r.IntN(2)
+	c.config.Autopilot.ExpectedMembers = size
 	for from := range size {
 		for to := range size {
 			c.base.net.Delay(ipOf(from), ipOf(to), time.Duration(r.IntN(30))*time.Millisecond)
@@ -50,6 +52,7 @@ func (c *autoCluster) runSchedule(r *rand.Rand) {
 	c.awaitVoters(size)
 	c.disturb(r, size, r.Perm(size)[:size/2])
 	c.awaitVoters(size)
+	c.replaceMachines(r, size)
 	stop()
 	writer.Wait()
 	put(c.t, cl, "last")
@@ -81,6 +84,34 @@ func (c *autoCluster) disturb(r *rand.Rand, size int, victims []int) {
 			c.start(i)
 		}
 	}
+}
+
+// replaceMachines acts as an autoscaling group. It replaces the next machine as soon as the last
+// new one is ready. Meanwhile the cluster never has fewer than size voters.
+func (c *autoCluster) replaceMachines(r *rand.Rand, size int) {
+	current := c.allMachines()[:size]
+	for next := size; next < size+2; next++ {
+		i := r.IntN(size)
+		c.t.Log(time.Now().Format(time.StampMilli), "replace", c.id(current[i]))
+		c.kill(current[i])
+		current[i] = next
+		c.start(next)
+		if r.IntN(2) == 0 {
+			time.Sleep(time.Duration(r.Int64N(int64(15 * time.Second))))
+			cut := ipOf(current[r.IntN(size)])
+			c.t.Log(time.Now().Format(time.StampMilli), "cut", cut)
+			c.base.net.Cut(cut)
+			time.Sleep(time.Duration(r.Int64N(int64(5 * time.Second))))
+			c.base.net.Heal(cut)
+		}
+		c.await("the new machine is ready", func() bool {
+			if voters := c.voters(); len(voters) > 0 && len(voters) < size {
+				c.t.Fatalf("the cluster has shrunk to %v", voters)
+			}
+			return c.passesReadyz(next)
+		})
+	}
+	c.awaitMachines(current...)
 }
 
 // writeKeys writes new keys until ctx is done, and returns the acknowledged ones.

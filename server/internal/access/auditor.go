@@ -161,15 +161,26 @@ func (a *Auditor) Record(ctx context.Context, method string, caller auth.Caller,
 
 // RecordJoin implements raftfsm.JoinAuditor.
 func (a *Auditor) RecordJoin(change, id, raftAddr string, err error) {
+	a.recordMemberChange(&metasrvpb.AuditedCall{
+		Address: hostOf(raftAddr), Method: "Peer/" + change, Object: "member " + id, Reason: "an empty member at " + raftAddr + " asked to join",
+	}, err)
+}
+
+// RecordDeadMember implements raftfsm.DeadMemberAuditor.
+func (a *Auditor) RecordDeadMember(id string, err error) {
+	a.recordMemberChange(&metasrvpb.AuditedCall{Method: "Peer/RemoveMember", Object: "member " + id, Reason: "it is dead, and has been replaced"}, err)
+}
+
+// recordMemberChange adds the time and the outcome to a change that no client has asked for.
+func (a *Auditor) recordMemberChange(c *metasrvpb.AuditedCall, err error) {
 	if a.trail == nil || isRetryable(err) {
 		return
 	}
-	c := &metasrvpb.AuditedCall{
-		TimeMs: time.Now().UnixMilli(), Address: hostOf(raftAddr), Method: "Peer/" + change, Object: "member " + id, Outcome: audit.OK,
-		Reason: "an empty member at " + raftAddr + " asked to join",
-	}
+	c.TimeMs = time.Now().UnixMilli()
+	c.Outcome = audit.OK
 	if err != nil {
-		c.Outcome, c.Error = auditOutcomeOf(err), err.Error()
+		c.Outcome = auditOutcomeOf(err)
+		c.Error = err.Error()
 	}
 	a.trail.Add(c, err != nil)
 }

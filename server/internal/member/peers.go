@@ -93,6 +93,22 @@ func (m *Member) AskMember(ctx context.Context, id string, request *peerpb.Reque
 	return node.AskMember(ctx, id, request)
 }
 
+// memberHolder is implemented by nodes whose members can change. Simulated nodes may not implement
+// it.
+type memberHolder interface {
+	HoldMembers(ctx context.Context, index uint64) (release func(), err error)
+}
+
+var _ memberHolder = (*raftfsm.Node)(nil)
+
+// HoldMembers is like raftfsm.Node.HoldMembers.
+func (m *Member) HoldMembers(ctx context.Context, index uint64) (release func(), err error) {
+	if node, ok := m.Node.(memberHolder); ok {
+		return node.HoldMembers(ctx, index)
+	}
+	return func() {}, nil
+}
+
 // PeerReport returns the status report of the given member, fetching it if other.Report is nil. It
 // returns nil if the member doesn't respond in time.
 func (m *Member) PeerReport(ctx context.Context, other raftfsm.Member) *peerpb.MemberReport {

@@ -92,15 +92,8 @@ func (m *Monitor) planStopWith(ctx context.Context, t *member.Term, targets stop
 			members[id] = probed
 		}
 	}
-	plan := StopPlan{Verdict: &metasrvpb.StopVerdict{}, Current: stops.Current(view, now)}
-	plan.Current.Stops = slices.DeleteFunc(plan.Current.Stops, func(s *storagepb.StopRecord) bool {
-		process := members[s.MemberId].processID
-		return process != 0 && s.ProcessId != 0 && process != s.ProcessId // the member has restarted
-	})
-	for _, s := range plan.Current.Stops {
-		plan.Verdict.Reservations = append(plan.Verdict.Reservations,
-			&metasrvpb.StopReservation{NodeId: s.NodeId, MemberId: s.MemberId, Holder: s.Holder, RemainingMs: s.DeadlineMs - uint64(now)})
-	}
+	plan := StopPlan{Current: validStops(view, now, members)}
+	plan.Verdict = &metasrvpb.StopVerdict{Reservations: describeStops(plan.Current, now)}
 	if err := plan.addMembers(members, slices.Compact(slices.Sorted(slices.Values(targets.GetMemberIds())))); err != nil {
 		return StopPlan{}, err
 	}

@@ -117,6 +117,7 @@ Removals that would endanger the cluster are refused:
   - If too few of the remaining voters respond, writes would stop. --force skips this check. The removal itself still needs a
     majority of the current voters.
   - If two voters remain, the loss of one more stops writes. Add and promote another member first, or allow it with --shrink.
+  - If the stop of another member is reserved, a majority must remain without both. No flag skips this check.
 
 A metasrv leader hands over before it is removed. If a majority is lost already, see: metasrv recover --help`,
 		func(ctx context.Context, c *client.Client, id string) error {
@@ -128,6 +129,7 @@ A metasrv leader hands over before it is removed. If a majority is lost already,
 			if err != nil {
 				return err
 			}
+			warnOfNoSpareVoter(ctx, env, c)
 			return env.PrintResponse(resp, func(w *output.Printer) {
 				w.Printf("removed member %s (configuration %d)\n", id, resp.ConfigurationIndex)
 			})
@@ -148,6 +150,25 @@ A metasrv leader hands over before it is removed. If a majority is lost already,
 	cmd.Example = "  metactl member remove m2"
 	cmd.ValidArgsFunction = complete.Members(env)
 	return cmd
+}
+
+// warnOfNoSpareVoter prints a warning if the next failure or restart of a voter costs the majority.
+func warnOfNoSpareVoter(ctx context.Context, env *ctl.Env, c *client.Client) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	resp, err := membersFromLeader(ctx, c, nil)
+	voters, working := 0, 0
+	for _, m := range resp.GetMembers() {
+		if m.GetVoter() {
+			voters++
+		}
+		if m.GetVoter() && m.GetSilentMs() == 0 {
+			working++
+		}
+	}
+	if err == nil && working <= voters/2+1 { // the warning is optional
+		env.Err.Printf("Warning: %d of %d voters work. The next failure or restart of a voter stops metasrv.\n", working, voters)
+	}
 }
 
 // warnOfMemberNamed prints a warning if a removal has left a member with the given name.

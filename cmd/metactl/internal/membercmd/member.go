@@ -83,6 +83,13 @@ func listMembers(ctx context.Context, env *ctl.Env, c *client.Client) error {
 		if hasZones {
 			columns = append(columns, "ZONE")
 		}
+		reserved := map[string]*metasrvpb.StopReservation{}
+		for _, r := range resp.StopReservations {
+			reserved[r.GetMemberId()] = r
+		}
+		if len(reserved) > 0 {
+			columns = append(columns, "RESERVED-STOP")
+		}
 		g := output.NewGrid(w, columns...)
 		hasLeader := slices.ContainsFunc(resp.Members, (*metasrvpb.Member).GetLeader)
 		for _, m := range resp.Members {
@@ -97,6 +104,9 @@ func listMembers(ctx context.Context, env *ctl.Env, c *client.Client) error {
 			}
 			if hasZones {
 				row = append(row, m.GetZone())
+			}
+			if len(reserved) > 0 {
+				row = append(row, describe.Reservation(reserved[m.Id]))
 			}
 			g.Row(row...)
 		}

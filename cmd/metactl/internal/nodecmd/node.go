@@ -118,8 +118,10 @@ func nodeStoreText(info *metasrvpb.NodeInfo) string {
 	return cmp.Or(info.GetSharedStoreLocation(), fmt.Sprint(info.GetSharedStoreId()))
 }
 
-// nodeColumns returns the column headers of "node list". GROUP, STORE and the round trips are
-// included only if some node has one.
+func hasReservedStop(n *metasrvpb.Node) bool { return n.StopReservation != nil }
+
+// nodeColumns returns the column headers of "node list". GROUP, STORE, the round trips and
+// RESERVED-STOP are included only if some node has one.
 func nodeColumns(nodes []*metasrvpb.Node) []string {
 	columns := []string{"NODE", "ADDRESS", "ROLE"}
 	if anyNodeInGroup(nodes) {
@@ -132,12 +134,16 @@ func nodeColumns(nodes []*metasrvpb.Node) []string {
 	if slices.ContainsFunc(nodes, hasRoundTrips) {
 		columns = append(columns, "ZONE", "RTT", "ZONE-RTT")
 	}
+	if slices.ContainsFunc(nodes, hasReservedStop) {
+		columns = append(columns, "RESERVED-STOP")
+	}
 	return columns
 }
 
 func addNodeRows(g *output.Grid, nodes []*metasrvpb.Node) {
 	grouped, shared := anyNodeInGroup(nodes), anyNodeHasStore(nodes)
 	measured := slices.ContainsFunc(nodes, hasRoundTrips)
+	reserved := slices.ContainsFunc(nodes, hasReservedStop)
 	for _, n := range nodes {
 		row := []string{output.Number(n.GetPeer().GetId()), n.GetPeer().GetAddr(), describe.NodeRole(n)}
 		if grouped {
@@ -151,6 +157,9 @@ func addNodeRows(g *output.Grid, nodes []*metasrvpb.Node) {
 			cmp.Or(n.GetInfo().GetBuild(), n.GetInfo().GetVersion()))
 		if measured {
 			row = append(row, n.GetInfo().GetLabels()["zone"], roundtrip.Format(n.GetRoundTripUs()), zoneRoundTripsText(n))
+		}
+		if reserved {
+			row = append(row, describe.Reservation(n.GetStopReservation()))
 		}
 		g.Row(row...)
 	}

@@ -64,6 +64,9 @@ func nodeRows(n *metasrvpb.Node) [][2]string {
 	if missing := metasrvpb.AbilitiesOf(n.GetMissingAbilities()...); missing != 0 {
 		rows = append(rows, [2]string{"Lacks", missing.Phrase() + ", which its replicas require"})
 	}
+	if hasReservedStop(n) {
+		rows = append(rows, [2]string{"Reserved stop", describe.Reservation(n.GetStopReservation())})
+	}
 	if n.GetProblem() != "" {
 		rows = append(rows, [2]string{"Problem", n.GetProblem()})
 	}

@@ -44,11 +44,14 @@ type Backend interface {
 	HeartbeatTracker() *heartbeat.Tracker
 	View() state.View
 	ResolveIDs(list []string) []string
+	HoldMembers(ctx context.Context, index uint64) (release func(), err error)
 }
 
 // Monitor reports the status and the stats of the cluster. See monitor.Monitor.
 type Monitor interface {
 	PlanStop(context.Context, *member.Term, stops.Targets) (monitor.StopPlan, error)
+	MemberReservations() []*metasrvpb.StopReservation
+	NodeReservations(view state.View) monitor.NodeReservations
 	Status(ctx context.Context) *metasrvpb.StatusResponse
 	Health(ctx context.Context) (*metasrvpb.GetHealthResponse, error)
 	ClusterStats(ctx context.Context, req *metasrvpb.StatsRequest) (*metasrvpb.StatsResponse, error)
@@ -103,6 +106,7 @@ func (s *Service) ListMembers(ctx context.Context, req *metasrvpb.ListMembersReq
 	resp := &metasrvpb.ListMembersResponse{Header: r.Header()}
 	resp.Members = s.member.ProbedMemberInfos(ctx, req.GetProbeMemberIds())
 	resp.ConfigurationIndex = s.member.Status().ConfigurationIndex
+	resp.StopReservations = s.monitor.MemberReservations()
 	return resp, nil
 }
 

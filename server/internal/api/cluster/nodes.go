@@ -38,8 +38,9 @@ func (s *Service) ListNodes(ctx context.Context, req *metasrvpb.ListNodesRequest
 	wanted := seq.Filter(seq.FromSlice(statuses), func(n heartbeat.NodeStatus) bool {
 		return uint64(n.ID) > after && (req.GetRole() == metasrvpb.NodeRole_NODE_ROLE_UNSPECIFIED || req.GetRole() == n.Role)
 	})
+	reserved := s.monitor.NodeReservations(view)
 	resp.NextPageToken, err = respond.Paginate(page, resp, wanted,
-		func(n heartbeat.NodeStatus) error { return page.Add(s.nodeInfo(view, counts, n)) },
+		func(n heartbeat.NodeStatus) error { return page.Add(s.nodeInfo(view, counts, n, reserved)) },
 		func(n heartbeat.NodeStatus) string { return respond.IDPageToken(uint64(n.ID)) })
 	return resp, err
 }
@@ -66,20 +67,21 @@ func (s *Service) GetNode(ctx context.Context, req *metasrvpb.GetNodeRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	node := s.nodeInfo(view, counts, status)
+	node := s.nodeInfo(view, counts, status, s.monitor.NodeReservations(view))
 	node.LostReplicas, err = observed.LostReplicas(ctx, view, status.Record)
 	return &metasrvpb.GetNodeResponse{Header: view.Header(), Node: node}, err
 }
 
 // nodeInfo converts status to its API message. The metasrv leader adds the node's health problem,
-// round trips and remaining lease time.
-func (s *Service) nodeInfo(view state.View, counts observed.Counts, status heartbeat.NodeStatus) *metasrvpb.Node {
+// round trips, remaining lease time and reserved stop.
+func (s *Service) nodeInfo(view state.View, counts observed.Counts, status heartbeat.NodeStatus, reserved monitor.NodeReservations) *metasrvpb.Node {
 	node := toNode(counts, status)
 	t := s.member.Term()
 	if t == nil {
 		return node
 	}
 	node.Problem = observed.NodeProblem(status, t.Tracker.Config())
+	node.StopReservation = reserved[status.ID]
 	node.RoundTripUs = status.RoundTripUs
 	node.PeerRoundTrips = withZones(view, t.Tracker, status.PeerRoundTrips)
 	missing, _ := s.member.ReplicaCounter().MissingAbilities(status)

@@ -50,13 +50,14 @@ func (s *Service) ReserveStop(ctx context.Context, req *metasrvpb.ReserveStopReq
 		switch verdict, err := s.tryReserveStop(ctx, t, req); {
 		case err == nil:
 			return &metasrvpb.ReserveStopResponse{Header: member.NewResponseHeader(s.member.View()), Verdict: verdict}, nil
-		case !errors.Is(err, metasrv.ErrStopsChanged):
+		case !errors.Is(err, metasrv.ErrStopsChanged) && !errors.Is(err, metasrv.ErrConfigurationChanged):
 			return nil, err
 		}
 	}
 }
 
 func (s *Service) tryReserveStop(ctx context.Context, t *member.Term, req *metasrvpb.ReserveStopRequest) (*metasrvpb.StopVerdict, error) {
+	members := s.member.Status().ConfigurationIndex
 	plan, err := s.monitor.PlanStop(ctx, t, req)
 	if err != nil {
 		return nil, err
@@ -75,6 +76,13 @@ func (s *Service) tryReserveStop(ctx context.Context, t *member.Term, req *metas
 	for _, stop := range plan.Wanted {
 		stop.Holder, stop.DeadlineMs = req.Holder, uint64(t.Now())+req.DurationMs
 		command.Stops = append(command.Stops, stop)
+	}
+	if len(req.MemberIds) > 0 { // a concurrent removal must see the reservation, or the other way round
+		release, err := s.member.HoldMembers(ctx, members)
+		if err != nil {
+			return nil, err
+		}
+		defer release()
 	}
 	return verdict, t.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_RESERVE_STOPS, command)
 }
