@@ -32,6 +32,8 @@ const Forever = "forever"
 const (
 	day    = 24 * time.Hour
 	maxTTL = 100 * 365 * day
+	// unitLetters has the units of a time to live, from seconds to years.
+	unitLetters = "smhdwy"
 )
 
 // TTL returns the age at which datanodes delete a row, or 0 if they keep all rows. It ignores an
@@ -45,7 +47,8 @@ func TTL(s *metasrvpb.TableSchema) time.Duration {
 func SetTTL(s *metasrvpb.TableSchema, text string) error {
 	ttl, ok := parseTTL(text)
 	if !ok {
-		return metasrv.InvalidArgument(OptionTTL, "is %.40q, but must be forever, or from 1s to 100y in the units s, m, h, d, w and y, such as 7d or 1h30m", text)
+		return metasrv.InvalidArgument(OptionTTL, "is %.40q, but must be forever, or from 1 second to 100 years in the units "+
+			"s (seconds), m (minutes), h (hours), d (days), w (weeks) and y (years), such as 7d for 7 days. There is no unit for months", text)
 	}
 	if s.Options == nil {
 		s.Options = map[string]string{}
@@ -54,18 +57,38 @@ func SetTTL(s *metasrvpb.TableSchema, text string) error {
 	return nil
 }
 
+// DescribeTTL spells out the units of a time to live, as in "1 hour 30 minutes" for 1h30m. It
+// returns "" for Forever, and for a text that SetTTL refuses.
+func DescribeTTL(text string) string {
+	if ttl, ok := parseTTL(text); !ok || ttl == 0 {
+		return ""
+	}
+	names := [...]string{"second", "minute", "hour", "day", "week", "year"}
+	var words []string
+	for text != "" {
+		end := strings.IndexAny(text, unitLetters)
+		count := text[:end]
+		name := names[strings.IndexByte(unitLetters, text[end])]
+		if count != "1" {
+			name += "s"
+		}
+		words = append(words, count, name)
+		text = text[end+1:]
+	}
+	return strings.Join(words, " ")
+}
+
 func parseTTL(text string) (ttl time.Duration, ok bool) {
 	if text == Forever {
 		return 0, true
 	}
-	const letters = "smhdwy"
 	units := [...]time.Duration{time.Second, time.Minute, time.Hour, day, 7 * day, 365 * day}
 	for text != "" {
-		end := strings.IndexAny(text, letters)
+		end := strings.IndexAny(text, unitLetters)
 		if end < 0 {
 			return 0, false
 		}
-		unit := units[strings.IndexByte(letters, text[end])]
+		unit := units[strings.IndexByte(unitLetters, text[end])]
 		n, err := strconv.ParseUint(text[:end], 10, 64)
 		if err != nil || n > uint64((maxTTL-ttl)/unit) {
 			return 0, false

@@ -24,6 +24,16 @@ func TestSetTTL(t *testing.T) {
 	}
 }
 
+func TestDescribeTTL(t *testing.T) {
+	for text, want := range map[string]string{
+		"6m": "6 minutes", "1y2w3d": "1 year 2 weeks 3 days", "1h90s": "1 hour 90 seconds", "forever": "", "6M": "", "": "",
+	} {
+		if got := DescribeTTL(text); got != want {
+			t.Errorf("%q: got %q, want %q", text, got, want)
+		}
+	}
+}
+
 func TestPositions(t *testing.T) {
 	type columns = []*metasrvpb.Column
 	// Column b was dropped, a was renamed to b, and another a was added.

@@ -64,6 +64,7 @@ func TestAlterTable(t *testing.T) {
 		"ALTER TABLE v COMMENT 'ttl=1d'":                             "time index",
 		"ALTER TABLE v COMMENT 'ttl=1d, ttl=30d'":                    "ambiguous",
 		"ALTER TABLE v COMMENT 'ttl=1d 12h'":                         "ambiguous",
+		"ALTER TABLE v COMMENT 'ttl=6M'":                             "m (minutes)",
 		"ALTER TABLE v COMMENT 'ttl=soon'":                           "7d",
 		"ALTER TABLE v COMMENT 'TTL: 1d'":                            "no option",
 		"RENAME TABLE v TO OTHER":                                    "1050",
@@ -181,5 +182,20 @@ func TestTimeToLive(t *testing.T) {
 	s.exec("ALTER TABLE altered COMMENT 'text'")
 	if shown := s.query("SHOW CREATE TABLE altered"); !strings.Contains(shown, "'text, ttl=10s'") {
 		t.Error(shown)
+	}
+}
+
+func TestTimeToLiveInMinutesWarns(t *testing.T) {
+	s := start(t, 1)
+	s.db.SetMaxOpenConns(1)
+	for _, c := range [][2]string{
+		{"CREATE TABLE t (ts DATETIME PRIMARY KEY) COMMENT 'ttl=6m'", "Warning|1105|ttl=6m deletes the rows that are older than 6 minutes"},
+		{"ALTER TABLE t COMMENT 'ttl=1y6m'", "Warning|1105|ttl=1y6m deletes the rows that are older than 1 year 6 minutes"},
+		{"ALTER TABLE t COMMENT 'ttl=180d'", ""},
+	} {
+		s.exec(c[0])
+		if got := s.query("SHOW WARNINGS"); got != c[1] {
+			t.Errorf("%s: the warnings are %q", c[0], got)
+		}
 	}
 }

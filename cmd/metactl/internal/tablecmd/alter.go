@@ -40,6 +40,9 @@ func tableAlterCommand(env *ctl.Env) *cobra.Command {
 					}
 					w.Printf("%s.\n", describeTableChange(change))
 				}
+				if age := newTTL(req.Changes); age != "" {
+					w.Printf("Rows that are older than %s will be deleted.\n", age)
+				}
 				t := resp.GetTable()
 				w.Printf("Table %s has %s, and schema version %d.\n",
 					describe.TableName(t.GetTableName()), plural.Count(len(t.GetSchema().GetColumns()), "column"), t.GetSchemaVersion())
@@ -48,7 +51,7 @@ func tableAlterCommand(env *ctl.Env) *cobra.Command {
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if len(req.Changes) == 0 {
-			return usage.Errorf("name a change, such as --add-column NAME=TYPE or --set ttl=30d")
+			return usage.Errorf("name a change, such as --add-column NAME=TYPE or --set ttl=30d for 30 days")
 		}
 		for _, change := range req.Changes {
 			if rename := change.GetRenameTable(); rename != nil {
@@ -58,7 +61,7 @@ func tableAlterCommand(env *ctl.Env) *cobra.Command {
 			}
 		}
 		if !yes && slices.ContainsFunc(req.Changes, deletesData) {
-			if req.TableId, err = confirmAlter(cmd.Context(), env, args[0]); err != nil {
+			if req.TableId, err = confirmAlter(cmd.Context(), env, args[0], newTTL(req.Changes)); err != nil {
 				return err
 			}
 		}
@@ -66,7 +69,8 @@ func tableAlterCommand(env *ctl.Env) *cobra.Command {
 	}
 	cmd.Long = "Changes a table while clients read and write it. The flags can be repeated. They apply in their order, all or none.\n" +
 		"Columns of the primary key, the time index and the partition rule can't be dropped or renamed.\n" +
-		"The option ttl, such as 12h, 30d or forever, makes the datanodes delete older rows.\n" +
+		"The option ttl, such as 30d for 30 days, makes the datanodes delete older rows. The value forever keeps all rows.\n" +
+		"Its units are s (seconds), m (minutes), h (hours), d (days), w (weeks) and y (years).\n" +
 		"The options max_rcu_per_second and max_wcu_per_second limit the reads and the writes of the table, in capacity units."
 	cmd.Example = "  metactl table alter cpu --add-column idle=float64 --rename-column usr=user\n  metactl table alter cpu --set ttl=30d"
 	addChangeFlags(cmd, req)
@@ -126,15 +130,33 @@ func deletesData(c *metasrvpb.TableChange) bool {
 	return c.GetDropColumn() != nil || c.GetSetOption().GetKey() == schema.OptionTTL && c.GetSetOption().GetValue() != schema.Forever
 }
 
-func confirmAlter(ctx context.Context, env *ctl.Env, arg string) (id uint64, err error) {
+// newTTL returns the time to live that changes set, in words. It returns "" if they set none.
+func newTTL(changes []*metasrvpb.TableChange) (age string) {
+	for _, c := range changes {
+		if c.GetSetOption().GetKey() == schema.OptionTTL || c.GetUnsetOption().GetKey() == schema.OptionTTL {
+			age = schema.DescribeTTL(c.GetSetOption().GetValue())
+		}
+	}
+	return age
+}
+
+// confirmAlter asks before a change that deletes data. age is the result of newTTL.
+func confirmAlter(ctx context.Context, env *ctl.Env, arg, age string) (id uint64, err error) {
 	name, err := tablearg.Parse(env, arg)
 	if err != nil {
 		return 0, err
 	}
 	if !env.Interactive {
-		return 0, usage.Errorf("dropping a column or setting a ttl deletes data, and the input is not a terminal. To change %s, add --yes", name)
+		setting := "setting a ttl"
+		if age != "" {
+			setting += " of " + age
+		}
+		return 0, usage.Errorf("dropping a column or %s deletes data, and the input is not a terminal. To change %s, add --yes", setting, name)
 	}
 	return confirmTable(ctx, env, name, func(table string) {
+		if age != "" {
+			env.Err.Printf("Rows that are older than %s will be deleted.\n", age)
+		}
 		env.Err.Printf("Dropped columns and expired rows of table %s can't be brought back.\nType %s to change it: ", table, name.Table)
 	}, "nothing was changed")
 }

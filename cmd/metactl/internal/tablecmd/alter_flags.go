@@ -52,7 +52,9 @@ func addChangeFlags(cmd *cobra.Command, req *metasrvpb.ChangeTableRequest) {
 	pair("rename-column", "OLD=NEW", "rename a column", func(from, to string) (*metasrvpb.TableChange, error) { return schema.RenameColumn(from, to), nil })
 	single("rename", "`NAME` rename the table within its schema", schema.RenameTable)
 	pair("set", "KEY=VALUE", "set an option", parseTableOption)
-	single("ttl", "`DURATION` short for --set ttl=DURATION", func(ttl string) *metasrvpb.TableChange { return schema.SetOption(schema.OptionTTL, ttl) })
+	single("ttl", "`DURATION` short for --set ttl=DURATION, such as 30d for 30 days or 90m for 90 minutes", func(ttl string) *metasrvpb.TableChange {
+		return schema.SetOption(schema.OptionTTL, ttl)
+	})
 	add("unset", "`KEY` remove an option", func(key string) (*metasrvpb.TableChange, error) {
 		if isMinInSyncKey(key) {
 			return schema.SetMinInSync(0), nil

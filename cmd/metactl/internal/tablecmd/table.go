@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog/schema"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/await"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/change"
@@ -150,6 +151,9 @@ func getTable(ctx context.Context, env *ctl.Env, c *client.Client, name metasrv.
 		g.Row("Primary key", strings.Join(t.GetSchema().GetPrimaryKey(), ", "))
 		g.Row("Time index", t.GetSchema().GetTimeIndex())
 		g.Row("Options", output.KeyValues(t.GetSchema().GetOptions()))
+		if schema.TTL(t.GetSchema()) > 0 {
+			g.Row("Time to live", schema.DescribeTTL(t.GetSchema().GetOptions()[schema.OptionTTL]))
+		}
 		if n := resp.GetMinInSyncReplicas(); n > 0 {
 			g.Row("Writes need", plural.Count(n, "in-sync replica"))
 		}

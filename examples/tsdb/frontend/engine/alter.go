@@ -52,6 +52,9 @@ func (n *alterNode) run(ctx *sql.Context) error {
 		defer cancel()
 		_, err = changer.ChangeTable(cluster.WithWarnings(connected, func(text string) { ctx.Warn(mysql.ERUnknownError, "%s", text) }), t.t, a.changes...)
 	}
+	if err == nil {
+		warnOfMinutes(ctx, a.comment)
+	}
 	return toMySQLError(err)
 }
 
@@ -89,6 +92,8 @@ type alteration struct {
 	// columns has the names of the columns after changes.
 	columns []string
 	changes []*metasrvpb.TableChange
+	// comment is the new comment of the table, if any.
+	comment string
 }
 
 func (a *alteration) add(ctx *sql.Context, clause *ast.DDL, comment *string) error {
@@ -113,6 +118,7 @@ func (a *alteration) add(ctx *sql.Context, clause *ast.DDL, comment *string) err
 		ctx.Warn(mysql.ERNotSupportedYet, "table options other than COMMENT have no effect")
 		return nil
 	}
+	a.comment = *comment
 	changes, err := commentChanges(a.table, *comment)
 	a.changes = append(a.changes, changes...)
 	return err

@@ -29,7 +29,7 @@ const maxTypoEditDistance = 2
 // 'replica=3'. Otherwise the option would be silently ignored as free text.
 func checkOptionSpelling(comment string) error {
 	if len(ttlOptionPattern.FindAllString(comment, 2)) > 1 || dividedTTLPattern.MatchString(comment) {
-		return sqlError(mysql.ERWrongArguments, "HY000", "COMMENT: the time to live is ambiguous: write it once and without spaces, as in ttl=1d12h")
+		return sqlError(mysql.ERWrongArguments, "HY000", "COMMENT: the time to live is ambiguous: write it once and without spaces, as in ttl=1d12h for 1 day 12 hours")
 	}
 	if groupedLimitPattern.MatchString(comment) {
 		return sqlError(mysql.ERWrongArguments, "HY000", "COMMENT: write a limit without separators, as in max_wcu_per_second=1000")
@@ -44,7 +44,7 @@ func checkOptionSpelling(comment string) error {
 			{"mininsyncreplicas", "min_in_sync_replicas=N", minInSyncOptionPattern},
 			{"timeindex", "time_index=column", timeIndexOptionPattern},
 			{"mergemode", "merge_mode=last_row or merge_mode=last_non_null", mergeOptionPattern},
-			{tableschema.OptionTTL, "ttl=7d", ttlOptionPattern},
+			{tableschema.OptionTTL, "ttl=7d for 7 days", ttlOptionPattern},
 			{"maxrcupersecond", "max_rcu_per_second=N or max_wcu_per_second=N, where N is at least 1, or unlimited", validLimitPattern},
 		} {
 			if editDistance(key, option.key) <= min(maxTypoEditDistance, len(option.key)/4) && !option.valid.MatchString(written) {

@@ -42,6 +42,9 @@ func (d *database) CreateTable(
 		return err
 	}
 	err = d.store.CreateTable(ctx, t)
+	if err == nil {
+		warnOfMinutes(ctx, clause.Comment)
+	}
 	if errors.Is(err, metasrv.ErrTableExists) {
 		if err := d.awaitTableCreation(ctx, name); err != nil {
 			return err

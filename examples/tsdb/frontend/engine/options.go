@@ -4,6 +4,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/dolthub/go-mysql-server/sql"
 	"github.com/dolthub/vitess/go/mysql"
 
 	tableschema "github.com/metasrv/metasrv/catalog/schema"
@@ -30,6 +31,13 @@ func setChangeableOptions(s *metasrvpb.TableSchema, comment string) error {
 		return toMySQLError(tableschema.SetTTL(s, m[1]))
 	}
 	return nil
+}
+
+// warnOfMinutes warns if the time to live in comment has the unit m, which users take for months.
+func warnOfMinutes(ctx *sql.Context, comment string) {
+	if m := ttlOptionPattern.FindStringSubmatch(comment); m != nil && strings.Contains(m[1], "m") {
+		ctx.Warn(mysql.ERUnknownError, "ttl=%s deletes the rows that are older than %s", m[1], tableschema.DescribeTTL(m[1]))
+	}
 }
 
 // commentChanges returns the changes that give t a new comment. Options that it lacks stay.
