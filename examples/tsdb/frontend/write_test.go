@@ -108,8 +108,8 @@ func TestOtherPathsOfInfluxDB(t *testing.T) {
 		says               string
 	}{
 		{"GET", "/ping", "", 204, ""},
-		{"POST", "/query?q=" + url.QueryEscape(`CREATE DATABASE "telegraf"`), "", 200, `"statement_id":0`},
-		{"POST", "/query?q=" + url.QueryEscape(`CREATE DATABASE Telegraf WITH DURATION 7d`), "", 200, `"statement_id":0`},
+		{"POST", "/query?q=" + url.QueryEscape(`CREATE DATABASE "telegraf"`), "", 200, `"statement_id":0}`},
+		{"POST", "/query?q=" + url.QueryEscape(`CREATE DATABASE Telegraf WITH DURATION 7d`), "", 200, `"statement_id":0,"messages":[{"level":"warning","text":"WITH`},
 		{"GET", "/query?q=" + url.QueryEscape(`SHOW DATABASES`), "", 200, `["telegraf"]`},
 		{"GET", "/query?q=" + url.QueryEscape(`SELECT * FROM cpu`), "", 400, "SQL"},
 		{"POST", "/api/v2/write?org=o&bucket=telegraf/autogen&precision=s", "cpu v=1 5", 204, ""},

@@ -17,7 +17,7 @@ const maxQueryBytes = 64 << 10
 
 // These patterns match the only supported InfluxQL statements, which clients send during setup.
 var (
-	createDatabasePattern = regexp.MustCompile(`(?is)^\s*CREATE\s+DATABASE\s+("(?:[^"\\]|\\.)*"|[^\s";]+)(?:\s+WITH\s.*)?\s*;?\s*$`)
+	createDatabasePattern = regexp.MustCompile(`(?is)^\s*CREATE\s+DATABASE\s+("(?:[^"\\]|\\.)*"|[^\s";]+)(\s+WITH\s.*)?\s*;?\s*$`)
 	showDatabasesPattern  = regexp.MustCompile(`(?i)^\s*SHOW\s+DATABASES\s*;?\s*$`)
 )
 
@@ -28,10 +28,21 @@ type series struct {
 	Values  [][]any  `json:"values"`
 }
 
+// message is a remark on a statement that has succeeded.
+type message struct {
+	Level string `json:"level"`
+	Text  string `json:"text"`
+}
+
+// ignoredPolicyWarning is the remark on CREATE DATABASE … WITH.
+const ignoredPolicyWarning = "WITH and all that follows it have no effect: there are no retention policies, and DURATION expires nothing. " +
+	"To delete rows after 30 days, for example, run this SQL for each table: ALTER TABLE name COMMENT 'ttl=30d'"
+
 // statementResult is the JSON result of one InfluxQL statement.
 type statementResult struct {
-	Statement int      `json:"statement_id"`
-	Series    []series `json:"series,omitempty"`
+	Statement int       `json:"statement_id"`
+	Series    []series  `json:"series,omitempty"`
+	Messages  []message `json:"messages,omitempty"`
 }
 
 func (h *Handler) serveQuery(w http.ResponseWriter, r *http.Request) {
@@ -56,7 +67,11 @@ func (h *Handler) query(ctx context.Context, q string) (statementResult, error) 
 		if errors.Is(err, metasrv.ErrInvalidArgument) {
 			err = ingest.Errorf(http.StatusBadRequest, "%s", err)
 		}
-		return statementResult{}, err
+		var result statementResult
+		if m[2] != "" {
+			result.Messages = []message{{Level: "warning", Text: ignoredPolicyWarning}}
+		}
+		return result, err
 	}
 	if !showDatabasesPattern.MatchString(q) {
 		return statementResult{}, ingest.Errorf(http.StatusBadRequest, "only CREATE DATABASE and SHOW DATABASES are understood here: read rows with SQL, "+
