@@ -270,7 +270,7 @@ func (n *node) agentConfig(ctx context.Context) kit.AgentConfig {
 func (n *node) serve(ctx context.Context, listener net.Listener) error {
 	own := client.Addressee{Cluster: n.store.ClusterID, Node: n.config.NodeID}
 	server := grpc.NewServer(append(slices.Concat(n.security.ServerOptions(), spans.ServerOptions(), own.ServerOptions()),
-		grpc.MaxRecvMsgSize(maxMessageBytes), grpc.MaxSendMsgSize(maxMessageBytes), grpc.ConnectionTimeout(handshakeTimeout),
+		grpc.MaxRecvMsgSize(maxMessageBytes), grpc.ConnectionTimeout(handshakeTimeout),
 		// Use keepalive, so that a client that hangs during a copy or query can't hold a file open
 		// forever.
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveTime, Timeout: keepaliveTime / 2}),

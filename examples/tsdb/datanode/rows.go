@@ -11,6 +11,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/examples/tsdb/batch"
+	"github.com/metasrv/metasrv/examples/tsdb/internal/rowsize"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	"github.com/metasrv/metasrv/examples/tsdb/routing"
 	"github.com/metasrv/metasrv/examples/tsdb/store"
@@ -53,6 +54,9 @@ func (s *Service) Write(ctx context.Context, request *tsdbpb.WriteRequest) (*tsd
 	})
 	if err != nil {
 		return nil, toStatus(withRouteVersion(err, r))
+	}
+	if request.GetGuard() == nil && len(response.GetOversizedRows()) > 0 { // the caller doesn't read conflicting_rows
+		return nil, toStatus(metasrv.InvalidArgument("rows", "%s", rowsize.ErrTooLarge))
 	}
 	s.recordWrittenKeys(r.Region(), request.GetRows())
 	return response, nil

@@ -28,8 +28,9 @@ const Version = "0.1.0"
 const (
 	// maxWriteBytes is the largest write that a datanode accepts, in bytes.
 	maxWriteBytes = 64 << 20
-	// maxMessageBytes is the largest gRPC message that a datanode accepts or sends, in bytes. It
-	// leaves space for the other fields around the largest write.
+	// maxMessageBytes is the largest gRPC message that a datanode accepts, in bytes. It leaves
+	// space for the other fields around the largest write. Responses have no limit, because
+	// releases up to 0.4.0 have merged rows of any size.
 	maxMessageBytes = maxWriteBytes + 2<<20
 )
 

@@ -81,7 +81,7 @@ func (s *Service) refreshSizesLoop() {
 func (s *Service) Status(_ context.Context, request *tsdbpb.StatusRequest) (*tsdbpb.StatusResponse, error) {
 	out := &tsdbpb.StatusResponse{
 		NodeId: uint64(s.node), Incarnation: s.registration.Incarnation(),
-		StorageUuid: s.store.StorageUUID(), Version: release.Number, ReadsChunkedFiles: true,
+		StorageUuid: s.store.StorageUUID(), Version: release.Number, ReadsChunkedFiles: true, ChecksSizesAndPolicies: true,
 	}
 	if request.GetWithoutReplicas() {
 		return out, nil

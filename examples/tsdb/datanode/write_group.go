@@ -122,7 +122,11 @@ func (g *region) drainWriteQueue() {
 		for i, p := range group {
 			result := writeResult{err: err, stages: reached}
 			if err == nil {
-				result.response = &tsdbpb.WriteResponse{ConflictingRows: out.Conflicts[i], RepeatedWrite: out.Conflicts[i] == nil && out.Seqs[i] <= out.Previous.Seq}
+				refusal := out.Refusals[i]
+				result.response = &tsdbpb.WriteResponse{
+					RepeatedWrite:   refusal.IsZero() && out.Seqs[i] <= out.Previous.Seq,
+					ConflictingRows: refusal.Conflicts, OversizedRows: refusal.Oversized, MixesPolicies: refusal.MixesPolicies,
+				}
 			}
 			p.done <- result
 		}

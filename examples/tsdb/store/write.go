@@ -36,8 +36,9 @@ type AppendResult struct {
 	Previous Position
 	// Records lists the newly stored writes in order, without duplicates.
 	Records []*tsdbpb.LogRecord
-	// Conflicts holds, for each input write, the rows that its guard refuses. A write with such
-	// rows stores nothing, and has the sequence number 0.
+	// Refusals has an entry for each input write. A refused write has the sequence number 0.
+	Refusals []Refusal
+	// Conflicts has Refusal.Conflicts of each input write.
 	Conflicts [][]uint32
 }
 
@@ -61,14 +62,16 @@ func (r *Replica) Append(ctx context.Context, epoch uint64, writes []Write, keep
 		s.Committed = max(s.Committed, min(committed, s.StoredSeq))
 		out = &AppendResult{Previous: s.LastPosition()}
 		for _, w := range writes {
-			seq, conflicts, err := r.appendWrite(ctx, tx, s, w, keepInLog)
+			seq, refusal, err := r.appendWrite(ctx, tx, s, w, keepInLog)
 			if err != nil {
 				return err
 			}
 			if seq > out.Previous.Seq+uint64(len(out.Records)) {
 				out.Records = append(out.Records, &tsdbpb.LogRecord{Seq: seq, Epoch: epoch, WriteId: w.ID, Rows: w.Rows})
 			}
-			out.Seqs, out.Conflicts = append(out.Seqs, seq), append(out.Conflicts, conflicts)
+			out.Seqs = append(out.Seqs, seq)
+			out.Refusals = append(out.Refusals, refusal)
+			out.Conflicts = append(out.Conflicts, refusal.Conflicts)
 		}
 		return nil
 	})
@@ -86,15 +89,15 @@ func (r *Replica) recordWriteLoad(records []*tsdbpb.LogRecord) {
 	}
 }
 
-func (r *Replica) appendWrite(ctx context.Context, tx *sql.Tx, s *State, w Write, keepInLog bool) (seq uint64, conflicts []uint32, err error) {
+func (r *Replica) appendWrite(ctx context.Context, tx *sql.Tx, s *State, w Write, keepInLog bool) (uint64, Refusal, error) {
 	if seq, found, err := findWrite(ctx, tx, w); found || err != nil {
-		return seq, nil, err
+		return seq, Refusal{}, err
 	}
-	if conflicts, err := r.table.Load().findConflicts(ctx, tx, w); len(conflicts) > 0 || err != nil {
-		return 0, conflicts, err
+	if refusal, err := r.table.Load().checkWrite(ctx, tx, w); !refusal.IsZero() || err != nil {
+		return 0, refusal, err
 	}
 	record := &tsdbpb.LogRecord{Seq: s.StoredSeq + 1, Epoch: s.LeaderEpoch, WriteId: w.ID, Rows: w.Rows}
-	return record.GetSeq(), nil, r.storeRecord(ctx, tx, s, record, keepInLog, keepInLog)
+	return record.GetSeq(), Refusal{}, r.storeRecord(ctx, tx, s, record, keepInLog, keepInLog)
 }
 
 // storeRecord stores the next log record and advances s. If undoable is set, it also saves the rows

@@ -9,36 +9,80 @@ import (
 
 	"github.com/metasrv/metasrv/examples/tsdb/batch"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/collision"
+	"github.com/metasrv/metasrv/examples/tsdb/internal/rowsize"
 	"github.com/metasrv/metasrv/router/partition"
 )
 
-// findConflicts returns the rows of w that its guard refuses, in ascending order. It only reads, so
-// a refused write leaves nothing in the file or in the chunk cache.
-func (t *table) findConflicts(ctx context.Context, tx *sql.Tx, w Write) (conflicts []uint32, err error) {
-	if w.Guard == nil || !t.hasPrimaryKey() {
-		return nil, nil
+// Refusal says why a write stores nothing. The zero value accepts the write.
+type Refusal struct {
+	// Conflicts has the rows that must not be stored, in ascending order. Oversized has those of
+	// them that a merge would make too large to read.
+	Conflicts, Oversized []uint32
+	// MixesPolicies means that the table must first record the write's retention policy.
+	MixesPolicies bool
+}
+
+// IsZero reports whether r accepts the write.
+func (r Refusal) IsZero() bool { return len(r.Conflicts) == 0 && !r.MixesPolicies }
+
+// checkWrite compares the rows of w with the stored rows of their keys. It only reads, so a refused
+// write leaves nothing in the file or in the chunk cache.
+func (t *table) checkWrite(ctx context.Context, tx *sql.Tx, w Write) (refusal Refusal, err error) {
+	if !t.hasPrimaryKey() {
+		return refusal, nil
 	}
-	rule := collision.NewRule(t.schema, w.Guard.GetFixedColumns()...)
-	if rule.KeepValues = rule.KeepValues || w.Guard.GetKeepValues(); rule.IsEmpty() {
-		return nil, nil
+	mixes := collision.MixesPolicies(t.schema, w.Guard.GetRetentionPolicy())
+	var rule collision.Rule
+	if w.Guard != nil {
+		rule = collision.NewRule(t.schema, w.Guard.GetFixedColumns()...)
+		rule.KeepValues = rule.KeepValues || w.Guard.GetKeepValues() || mixes
+	}
+	suspects := rowsize.Suspects(t.schema, w.Rows)
+	if rule.IsEmpty() && len(suspects) == 0 {
+		return refusal, nil
+	}
+	isSuspect := func(row int) bool {
+		_, found := slices.BinarySearch(suspects, row)
+		return found
 	}
 	err = t.divide(w.Rows, func(p segmentRows) error {
+		if rule.IsEmpty() {
+			p.rows = slices.DeleteFunc(p.rows, func(row int) bool { return !isSuspect(row) })
+		}
 		return p.eachStored(ctx, tx, func(row int, stored []any) {
-			for i, c := range t.schema.GetColumns() {
-				next := partition.Null()
-				if values := p.values[t.names[i]]; values != nil {
-					next = batch.TypedValue(values, row)
-				}
-				// A batch may lack a key column that is newer.
-				if rule.Forbids(i, batch.ToTyped(c.GetType(), stored[i]), next, w.Rows.GetMerge()) && !slices.Contains(t.schema.GetPrimaryKey(), c.GetName()) {
-					conflicts = append(conflicts, uint32(row))
-					return
-				}
+			forbidden, size := p.compare(row, stored, rule, w.Rows.GetMerge())
+			oversized := !forbidden && size.Overflows() && isSuspect(row)
+			if oversized {
+				refusal.Oversized = append(refusal.Oversized, uint32(row))
+			}
+			if forbidden || oversized {
+				refusal.Conflicts = append(refusal.Conflicts, uint32(row))
 			}
 		})
 	})
-	slices.Sort(conflicts)
-	return conflicts, err
+	slices.Sort(refusal.Conflicts)
+	slices.Sort(refusal.Oversized)
+	refusal.MixesPolicies = mixes && len(refusal.Conflicts) == 0
+	return refusal, err
+}
+
+// compare reports whether rule forbids writing a row of p over the stored values. If not, it also
+// returns the size of their merge.
+func (p segmentRows) compare(row int, stored []any, rule collision.Rule, merge bool) (forbidden bool, size rowsize.Merge) {
+	t := p.table
+	for i, c := range t.schema.GetColumns() {
+		old := batch.ToTyped(c.GetType(), stored[i])
+		next := partition.Null()
+		if values := p.values[t.names[i]]; values != nil {
+			next = batch.TypedValue(values, row)
+		}
+		// A batch may lack a key column that is newer.
+		if rule.Forbids(i, old, next, merge) && !slices.Contains(t.schema.GetPrimaryKey(), c.GetName()) {
+			return true, size
+		}
+		size.Add(old, next)
+	}
+	return false, size
 }
 
 // eachStored calls fn with each row of p whose key is stored, and with the stored values.

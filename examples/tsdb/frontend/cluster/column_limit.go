@@ -21,7 +21,7 @@ func (c *Cluster) changeWithinLimit(ctx context.Context, t *Table, r *client.Tab
 		lost := lostColumns(t, r) // their names may mean other columns by now
 		if slices.ContainsFunc(changes, func(c *metasrvpb.TableChange) bool {
 			return lost[c.GetDropColumn().GetName()] || lost[c.GetRenameColumn().GetName()]
-		}) {
+		}) || isOutdatedClaim(t.Schema, r.Schema, changes) {
 			return nil, tableChangedError(t)
 		}
 		if n := columnCountAfter(r.Schema, changes); n > max(MaxColumns, len(r.Schema.GetColumns())) {

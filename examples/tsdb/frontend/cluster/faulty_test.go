@@ -60,6 +60,8 @@ type fakeDatanode struct {
 	broken map[metasrv.RegionID]func(context.Context) error
 	// midway is an error that ends queries after their first batch.
 	midway error
+	// stored, if not nil, is the result of each query.
+	stored *tsdbpb.RowBatch
 	// released makes queries omit routing.UpToDateHeader. stalled makes them hang after the header.
 	released, stalled bool
 	// frozen makes queries wait without a response until it is closed.
@@ -143,6 +145,9 @@ func (s *fakeDatanode) Query(_ *tsdbpb.QueryRequest, stream grpc.ServerStreaming
 	}
 	if s.stalled {
 		return hangs(stream.Context())
+	}
+	if s.stored != nil {
+		return stream.Send(&tsdbpb.QueryResponse{Rows: s.stored})
 	}
 	for range 2 {
 		if err := stream.Send(&tsdbpb.QueryResponse{Rows: &tsdbpb.RowBatch{RowCount: 2}}); err != nil {

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"math"
 	"math/rand/v2"
 	"time"
 
@@ -21,8 +22,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// maxMessageBytes is the gRPC message size limit for datanode RPCs. It leaves headroom above the
-// largest possible row.
+// maxMessageBytes limits the requests to datanodes. It leaves headroom above rowsize.Max.
+// Responses have no limit, because releases up to 0.4.0 have merged rows of any size.
 const maxMessageBytes = 66 << 20
 
 // attemptTimeout is the timeout of a single unary RPC to a datanode. It is short enough to leave
@@ -38,7 +39,7 @@ func newDatanodePool(nodeTLS *security.Node, config conns.Config) datanodePool {
 	config.Options = append(append(nodeTLS.DialOptions(), spans.DialOptions()...),
 		grpc.WithNoProxy(),              // ignore HTTPS_PROXY inside the cluster
 		grpc.WithDisableServiceConfig(), // skip DNS service config lookups
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessageBytes), grpc.MaxCallSendMsgSize(maxMessageBytes)),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32), grpc.MaxCallSendMsgSize(maxMessageBytes)),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff: backoff.Config{
 				BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 400 * time.Millisecond,

@@ -60,6 +60,9 @@ type Insert struct {
 	// and an entry each in Conflicts. Write marks the refused rows there, and stores the others.
 	Guard     *tsdbpb.WriteGuard
 	Conflicts []bool
+	// Oversized, if not nil, has an entry for each row too. Write marks the conflicts there that a
+	// merge would make too large to read.
+	Oversized []bool
 	// sparse, if not nil, has the rows in place of Rows.
 	sparse *sparse.Rows
 }

@@ -203,15 +203,22 @@ func (w *tableWrite) writeBatch(ctx context.Context, g *client.WriteGroup, p *ad
 		if err != nil {
 			return err
 		}
+		var response *tsdbpb.WriteResponse
 		err = w.withinLimit(ctx, func() error {
-			return request.Attempt(g.Region.ID, g.Endpoint, func() error { return w.send(ctx, g, fitted, id) })
+			return request.Attempt(g.Region.ID, g.Endpoint, func() (err error) {
+				response, err = w.send(ctx, g, fitted, id)
+				return err
+			})
 		})
+		if response.GetMixesPolicies() {
+			err = w.markMixed(ctx)
+		}
 		if errors.Is(err, client.ErrThrottled) {
 			return err
 		}
 		if err == nil {
 			stored = w.sizeForRegion(g).bytes
-			return nil
+			return w.noteConflicts(g.Rows, response)
 		}
 		overloaded := isOverloaded(err)
 		if overloaded {
@@ -291,30 +298,34 @@ func (w *tableWrite) writeReroutedRows(ctx context.Context, groups []client.Writ
 	return nil
 }
 
-func (w *tableWrite) send(ctx context.Context, g *client.WriteGroup, rows *tsdbpb.RowBatch, id []byte) error {
+func (w *tableWrite) send(ctx context.Context, g *client.WriteGroup, rows *tsdbpb.RowBatch, id []byte) (*tsdbpb.WriteResponse, error) {
 	node, err := w.c.nodes.datanode(g.Endpoint)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	ctx, done := w.c.cancelOnLeaderChange(ctx, g.Route, g.Region)
 	defer done()
-	route := routeProto(g.Route, g.Region, g.Endpoint, w.c.kit.IncarnationStamp())
-	request := &tsdbpb.WriteRequest{Route: route, WriteId: id, EarlierWriteIds: w.earlierIDs, Rows: rows, Guard: w.in.Guard}
-	response, err := node.Write(ctx, request)
-	if status.Code(err) == codes.InvalidArgument {
-		if request.Rows = batch.Dense(rows); request.Rows != rows { // the datanode may be of an earlier release
-			response, err = node.Write(ctx, request)
-		}
+	response, err := w.checkForOldLeader(ctx, node, g.Route, rows)
+	if response == nil && err == nil {
+		route := routeProto(g.Route, g.Region, g.Endpoint, w.c.kit.IncarnationStamp())
+		response, err = callWrite(ctx, node, &tsdbpb.WriteRequest{Route: route, WriteId: id, EarlierWriteIds: w.earlierIDs, Rows: rows, Guard: w.in.Guard})
 	}
 	if err != nil && errors.Is(context.Cause(ctx), errLeaderChanged) {
-		return errLeaderChanged
+		return nil, errLeaderChanged
 	}
-	if conflicts := response.GetConflictingRows(); len(conflicts) > 0 {
-		for at, row := range g.Rows {
-			if _, w.in.Conflicts[row] = slices.BinarySearch(conflicts, uint32(at)); !w.in.Conflicts[row] {
-				w.unstored = append(w.unstored, row)
-			}
-		}
+	return response, err
+}
+
+// callWrite sends a request, and repeats it with dense rows if the datanode refuses sparse ones.
+func callWrite(ctx context.Context, node tsdbpb.DatanodeClient, request *tsdbpb.WriteRequest) (*tsdbpb.WriteResponse, error) {
+	response, err := node.Write(ctx, request)
+	if status.Code(err) != codes.InvalidArgument {
+		return response, err
 	}
-	return err
+	dense := batch.Dense(request.GetRows())
+	if dense == request.GetRows() {
+		return nil, err
+	}
+	request.Rows = dense // the datanode may be of an earlier release
+	return node.Write(ctx, request)
 }

@@ -30,6 +30,7 @@ const (
 	erQueryInterrupted        = 1317
 	erWrongValue              = 1525
 	erTooManyFields           = 1117
+	erTooBigRowSize           = 1118
 	erAmbiguousColumn         = 1052
 	erWrongValueCount         = 1136
 	erUnknownSystemVariable   = 1193

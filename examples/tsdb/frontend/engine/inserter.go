@@ -9,6 +9,7 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/column"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/sparse"
+	"github.com/metasrv/metasrv/examples/tsdb/internal/rowsize"
 )
 
 // Inserter implements sql.InsertableTable.
@@ -81,6 +82,9 @@ func (in *inserter) Insert(ctx *sql.Context, row sql.Row) error {
 	cells, err := in.rows.FromDense(stored, nil)
 	if err != nil {
 		return toMySQLError(err)
+	}
+	if cells.TextBytes() > rowsize.Max {
+		return sqlError(erTooBigRowSize, "42000", "row %d: %s", in.rows.Len()+1, rowsize.ErrTooLarge)
 	}
 	if in.rows.Put(cells, false) && !in.replace {
 		return sqlError(mysql.ERDupEntry, "23000",

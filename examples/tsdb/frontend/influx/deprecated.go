@@ -6,5 +6,5 @@ import "net/http"
 //
 // Deprecated: Use Register.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	h.serveWrite(w, r, r.URL.Query().Get("db"), errorBodyV1)
+	h.serveWrite(w, r, r.URL.Query().Get("db"), r.URL.Query().Get("rp"), errorBodyV1)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -77,10 +78,11 @@ func New(store Store, cfg Config) *Handler {
 // Register adds the InfluxDB HTTP endpoints to mux.
 func (h *Handler) Register(mux *http.ServeMux) {
 	mux.HandleFunc("/write", func(w http.ResponseWriter, r *http.Request) {
-		h.serveWrite(w, r, r.URL.Query().Get("db"), errorBodyV1)
+		h.serveWrite(w, r, r.URL.Query().Get("db"), r.URL.Query().Get("rp"), errorBodyV1)
 	})
 	mux.HandleFunc("/api/v2/write", func(w http.ResponseWriter, r *http.Request) {
-		h.serveWrite(w, r, databaseFromBucket(r.URL.Query().Get("bucket")), errorBodyV2)
+		database, policy, _ := strings.Cut(r.URL.Query().Get("bucket"), "/")
+		h.serveWrite(w, r, database, policy, errorBodyV2)
 	})
 	mux.HandleFunc("/query", h.serveQuery)
 	mux.HandleFunc("/ping", func(w http.ResponseWriter, _ *http.Request) {

@@ -7,15 +7,18 @@ import (
 )
 
 // logicalLines iterates over the lines of body with their 1-based line numbers, skipping blank
-// lines and comments. A newline inside a string doesn't end a line that has the shape of a point.
-func logicalLines(body []byte) iter.Seq2[int, []byte] {
+// lines. It passes comments to onComment. A newline inside a string doesn't end a line that has the
+// shape of a point.
+func logicalLines(body []byte, onComment func(text []byte)) iter.Seq2[int, []byte] {
 	return func(yield func(int, []byte) bool) {
 		// Lines that a failed scan has passed are not scanned again, so that the time is linear.
 		unscanned := len(body)
 		for number, rest := 1, body; len(rest) > 0; {
 			rest = bytes.TrimLeft(rest, " \t\r")
 			if bytes.HasPrefix(rest, []byte{'#'}) {
-				rest = rest[indexOrEnd(rest, "\r\n"):]
+				end := indexOrEnd(rest, "\r\n")
+				onComment(rest[:end])
+				rest = rest[end:]
 				continue
 			}
 			end := indexOrEnd(rest, "\n")

@@ -32,8 +32,10 @@ const (
 // source is a body of line protocol. It implements points.Source.
 type source struct {
 	body []byte
-	unit precision
-	now  time.Time
+	// policy is the retention policy that the request names. A comment of an export replaces it.
+	policy string
+	unit   precision
+	now    time.Time
 	// reservation includes the memory for decoding a line of longestLine bytes.
 	reservation *cluster.Reservation
 	longestLine int
@@ -47,7 +49,17 @@ func (s *source) Each(visit func(point) error) error {
 	defer s.parsed()
 	s.dropped = droppedLines{}
 	var buffer []points.Value
-	for number, text := range logicalLines(s.body) {
+	policy := s.policy
+	onComment := func(text []byte) {
+		if name, ok := exportedPolicy(text); ok {
+			policy = name
+		}
+	}
+	for number, text := range logicalLines(s.body, onComment) {
+		if err := checkPolicy(policy); err != nil {
+			s.dropped.add(number, nil, err)
+			continue
+		}
 		if len(text) > s.longestLine {
 			if err := s.reservation.Grow(lineCopies * (len(text) - s.longestLine)); err != nil {
 				return err
@@ -62,7 +74,9 @@ func (s *source) Each(visit func(point) error) error {
 			s.dropped.add(number, text, err)
 			continue
 		}
-		p.Number, buffer = number, p.Values
+		p.Number = number
+		p.RetentionPolicy = policy
+		buffer = p.Values
 		if err := visit(p); err != nil {
 			return err
 		}
@@ -80,7 +94,7 @@ func parseSample(body []byte, unit precision, now time.Time, parts int) []point 
 	var points []point
 	end, part := 0, 0
 	middle := func() int { return (2*part + 1) * len(body) / (2 * parts) }
-	for _, text := range logicalLines(body) {
+	for _, text := range logicalLines(body, func([]byte) {}) {
 		if part == parts {
 			break
 		}

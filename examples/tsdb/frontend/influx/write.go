@@ -14,11 +14,11 @@ import (
 
 // serveWrite handles a line protocol write. It responds with status 204 once every row is
 // acknowledged.
-func (h *Handler) serveWrite(w http.ResponseWriter, r *http.Request, schema string, fail errorBodyFunc) {
-	h.receiver.Serve(w, r, fail.respond, func(r *http.Request) error { return h.write(w, r, schema) })
+func (h *Handler) serveWrite(w http.ResponseWriter, r *http.Request, schema, policy string, fail errorBodyFunc) {
+	h.receiver.Serve(w, r, fail.respond, func(r *http.Request) error { return h.write(w, r, schema, policy) })
 }
 
-func (h *Handler) write(w http.ResponseWriter, r *http.Request, schema string) error {
+func (h *Handler) write(w http.ResponseWriter, r *http.Request, schema, policy string) error {
 	precision, err := parsePrecision(r.URL.Query().Get("precision"))
 	if err != nil {
 		return err
@@ -43,7 +43,7 @@ func (h *Handler) write(w http.ResponseWriter, r *http.Request, schema string) e
 		return err
 	}
 	defer release()
-	lines := &source{body: body, unit: precision, now: time.Now().UTC(), reservation: reservation, parsed: release}
+	lines := &source{body: body, policy: policy, unit: precision, now: time.Now().UTC(), reservation: reservation, parsed: release}
 	if err := h.checkOverload(r.Context(), schema, body, precision, lines.now); err != nil {
 		return err
 	}
@@ -68,13 +68,6 @@ func (h *Handler) checkOverload(ctx context.Context, schema string, body []byte,
 	defer cancel()
 	sample, known := h.writer.Preview(ctx, schema, parseSample(body, unit, now, overloadSampleSize))
 	return h.store.Overloaded(ctx, len(body)*known/overloadSampleSize, sample...)
-}
-
-// databaseFromBucket extracts the database from a bucket name of the form
-// "database[/retention-policy]".
-func databaseFromBucket(bucket string) string {
-	database, _, _ := strings.Cut(bucket, "/")
-	return database
 }
 
 // precision is the unit of the timestamps in a request body.

@@ -13,7 +13,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// collisionGuard refuses a point that would overwrite another series, field or time of its write.
+// collisionGuard refuses a point that would overwrite another series, field, time or retention
+// policy of its write.
 type collisionGuard struct {
 	*rowBuilder
 	// rule is the table's rule, extended by what the accepted points need. options record that
@@ -23,10 +24,17 @@ type collisionGuard struct {
 	// optionErr, if not nil, refuses the points that need options.
 	optionErr error
 	earlier   sparse.Row
+	// policy is the retention policy of the write. Rows up to unknownUntil may be of another
+	// policy, if hasUnknown is set. meetsOtherPolicy means that a point has such a time.
+	policy                       string
+	unknownUntil                 int64
+	hasUnknown, meetsOtherPolicy bool
+	// isMixed means that the table or options record a second policy.
+	isMixed bool
 }
 
 // newCollisionGuard returns nil if the table keeps all rows, or is meant to keep only the last.
-func newCollisionGuard(r *rowBuilder, optionErr error) *collisionGuard {
+func newCollisionGuard(r *rowBuilder, policy string, optionErr error) *collisionGuard {
 	s := r.table.Schema
 	if len(s.GetPrimaryKey()) == 0 || s.GetOptions()[cluster.OptionMergeMode] == cluster.MergeLastRow {
 		return nil
@@ -35,7 +43,10 @@ func newCollisionGuard(r *rowBuilder, optionErr error) *collisionGuard {
 	if cluster.NeedsUpgrade(optionErr) || errors.Is(optionErr, errors.ErrUnsupported) {
 		optionErr = nil
 	}
-	return &collisionGuard{rowBuilder: r, rule: collision.NewRule(s, r.column(r.timeColumn).GetName()), optionErr: optionErr}
+	g := &collisionGuard{rowBuilder: r, rule: collision.NewRule(s, r.column(r.timeColumn).GetName()), policy: policy, optionErr: optionErr}
+	g.unknownUntil, g.hasUnknown = collision.UnknownUntil(s, policy)
+	g.isMixed = s.GetOptions()[collision.OptionMixed] != ""
+	return g
 }
 
 // ruleFor returns the rule with what p needs, and the options that record the difference.
@@ -45,6 +56,10 @@ func (g *collisionGuard) ruleFor(p Point) (rule collision.Rule, options []*metas
 		if !rule.KeepValues {
 			rule.KeepValues, options = true, append(options, tableschema.SetOption(collision.OptionAmbiguous, name))
 		}
+	}
+	if p.policy() != g.policy && !g.isMixed {
+		rule.KeepValues = true
+		options = collision.MarkMixed(p.policy())
 	}
 	if p.Table != g.table.Name.Table {
 		keepValues(p.Table)
@@ -67,8 +82,11 @@ func (g *collisionGuard) ruleFor(p Point) (rule collision.Rule, options []*metas
 // admit returns an error if p collides with an earlier point. Otherwise it extends the rule for p.
 func (g *collisionGuard) admit(p Point, row sparse.Row) error {
 	rule, options := g.ruleFor(p)
-	if len(options) > 0 && g.optionErr != nil {
+	if g.optionErr != nil && (len(options) > 0 || collision.NeedsClaim(g.table.Schema, g.policy)) {
 		return fmt.Errorf("later points could overwrite the point, because an option of table %s can't be set: %w", g.table.Name.Table, g.optionErr)
+	}
+	if g.hasUnknown && g.rows.Value(row, g.timeColumn).Int64() <= g.unknownUntil {
+		g.meetsOtherPolicy = true
 	}
 	if rule.IsEmpty() {
 		return nil
@@ -79,16 +97,24 @@ func (g *collisionGuard) admit(p Point, row sparse.Row) error {
 			return rule.Forbids(c.Column, g.rows.Value(g.earlier, c.Column), g.rows.Value(row, c.Column), true)
 		}
 		if slices.ContainsFunc(row, forbidden) || slices.ContainsFunc(g.earlier, forbidden) {
-			return g.refusal(rule)
+			return g.refusal(rule, p)
 		}
 	}
-	g.rule, g.options = rule, append(g.options, options...)
+	g.rule = rule
+	g.options = append(g.options, options...)
+	g.isMixed = g.isMixed || p.policy() != g.policy
 	return nil
 }
 
-func (g *collisionGuard) refusal(rule collision.Rule) error {
+func (g *collisionGuard) refusal(rule collision.Rule, p Point) error {
+	if err := g.policyRefusal(p.policy()); err != nil {
+		return err
+	}
 	reason := "gets names in another letter case, or a name as both tag and field"
-	if !rule.KeepValues {
+	switch {
+	case rule.IsEmpty(): // the region leader has a newer schema
+		reason = "has just got points that its primary key doesn't keep apart"
+	case !rule.KeepValues:
 		reason = "has a tag or the time outside its primary key"
 	}
 	if len(rule.Fixed) > 0 {
@@ -106,9 +132,11 @@ func (g *collisionGuard) refusal(rule collision.Rule) error {
 
 // protect makes the region leaders check the rows of in.
 func (g *collisionGuard) protect(in *cluster.Insert) {
-	in.Guard, in.Conflicts = &tsdbpb.WriteGuard{KeepValues: g.rule.KeepValues}, make([]bool, g.rows.Len())
+	in.Guard = &tsdbpb.WriteGuard{KeepValues: g.rule.KeepValues || g.meetsOtherPolicy, RetentionPolicy: g.policy}
+	in.Conflicts = make([]bool, g.rows.Len())
+	in.Oversized = make([]bool, g.rows.Len())
 	for _, i := range g.rule.Fixed {
 		in.Guard.FixedColumns = append(in.Guard.FixedColumns, g.column(i).GetName())
 	}
-	in.Merge = in.Merge || g.rule.KeepValues && g.table.Schema.GetVersion() > 0
+	in.Merge = in.Merge || in.Guard.GetKeepValues() && g.table.Schema.GetVersion() > 0
 }

@@ -3,9 +3,12 @@
 package points
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/metasrv/metasrv/examples/tsdb/internal/collision"
 )
 
 // Point is a set of values at one time. Its table and its tags identify its series.
@@ -16,7 +19,12 @@ type Point struct {
 	// Values has at least one field. Names are distinct, ignoring letter case.
 	Values []Value
 	Time   time.Time
+	// RetentionPolicy is InfluxDB's name for a set of points that no other set overwrites. The
+	// default is autogen.
+	RetentionPolicy string
 }
+
+func (p Point) policy() string { return cmp.Or(p.RetentionPolicy, collision.DefaultPolicy) }
 
 // Value is a tag or a field.
 type Value struct {

@@ -90,7 +90,7 @@ func (r *request) add(ctx context.Context, p Point) error {
 	t, known := r.byName[p.Table]
 	if !known {
 		var err error
-		if t, err = r.findTarget(ctx, p.Table); isRefusal(err) {
+		if t, err = r.findTarget(ctx, p.Table, p.policy()); isRefusal(err) {
 			r.source.Refuse(p, err)
 			return nil
 		} else if err != nil {
@@ -110,7 +110,7 @@ func (r *request) add(ctx context.Context, p Point) error {
 
 // findTarget looks up a table. Names that differ in letter case share a target, unless each has a
 // table.
-func (r *request) findTarget(ctx context.Context, name string) (*target, error) {
+func (r *request) findTarget(ctx context.Context, name, policy string) (*target, error) {
 	table, err := r.Store.Table(ctx, r.Store.Name(r.schema, name))
 	exact, index, key := name, r.absent, foldCase(name)
 	switch {
@@ -121,7 +121,7 @@ func (r *request) findTarget(ctx context.Context, name string) (*target, error) 
 	}
 	t, bytes := cmp.Or(r.absent[foldCase(name)], index[key]), nameBytes
 	if t == nil {
-		t = &target{name: r.Store.Name(r.schema, exact), table: table}
+		t = &target{name: r.Store.Name(r.schema, exact), policy: policy, table: table}
 		t.beginPass(r.Replace)
 		index[key], r.targets, bytes = t, append(r.targets, t), bytes+t.memoryBytes()
 	}
@@ -143,7 +143,10 @@ func (r *request) write(ctx context.Context) (rows int, err error) {
 		if in.Merge = !r.Replace && t.table.MergesPoints(); t.guard != nil {
 			t.guard.protect(&in)
 		}
-		inserts, rows, t.conflicts = append(inserts, in), rows+t.builder.rows.Len(), in.Conflicts
+		inserts = append(inserts, in)
+		rows += t.builder.rows.Len()
+		t.conflicts = in.Conflicts
+		t.oversized = in.Oversized
 	}
 	if rows == 0 {
 		return 0, nil

@@ -11,6 +11,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
+	"github.com/metasrv/metasrv/examples/tsdb/internal/collision"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -32,14 +33,14 @@ const (
 
 // getOrCreateTable returns the table with the name of n, and creates it if needed. Creation has no
 // timeout, because it can be slow when one request creates hundreds of tables on the same disks.
-func (w Writer) getOrCreateTable(ctx context.Context, n *cluster.NewTable) (*cluster.Table, error) {
+func (w Writer) getOrCreateTable(ctx context.Context, n *cluster.NewTable, policy string) (*cluster.Table, error) {
 	var waitExpired <-chan time.Time // timeout for another frontend's creation of the table
 	for {
 		t, err := w.Store.Table(ctx, n.Name)
 		if !errors.Is(err, metasrv.ErrTableNotFound) {
 			return t, err
 		}
-		switch err := w.createTable(ctx, n); {
+		switch err := w.createTable(ctx, n, policy); {
 		case err == nil:
 			continue
 		case !errors.Is(err, metasrv.ErrTableExists):
@@ -58,11 +59,15 @@ func (w Writer) getOrCreateTable(ctx context.Context, n *cluster.NewTable) (*clu
 	}
 }
 
-// createTable creates a table that merges points. During an upgrade, it may create a plain table.
-func (w Writer) createTable(ctx context.Context, plain *cluster.NewTable) error {
+// createTable creates a table that merges points, and records their retention policy. During an
+// upgrade, it may create a plain table.
+func (w Writer) createTable(ctx context.Context, plain *cluster.NewTable, policy string) error {
 	merging := *plain
 	merging.Schema = proto.CloneOf(plain.Schema)
 	cluster.SetMergeMode(merging.Schema, cluster.MergeLastNonNull)
+	if !w.Replace {
+		merging.Schema.Options[collision.OptionPolicy] = policy
+	}
 	// A metasrv leader of an earlier release refuses the version as an invalid argument.
 	if err := w.Store.CreateTable(ctx, &merging); !isRefusal(err) || errors.Is(err, metasrv.ErrQuotaExceeded) {
 		return err

@@ -10,6 +10,8 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/sparse"
+	"github.com/metasrv/metasrv/examples/tsdb/internal/collision"
+	"github.com/metasrv/metasrv/examples/tsdb/internal/rowsize"
 )
 
 // These constants estimate the memory for a table of a write, and for a name in one of its maps.
@@ -21,13 +23,16 @@ const (
 // target is a table to which a write has points.
 type target struct {
 	name metasrv.TableName
+	// policy is the retention policy of the first point.
+	policy string
 	// table is nil if the table doesn't exist.
 	table *cluster.Table
 	// tableErr refuses all points, and columnErr the points with new columns. optionErr is the
 	// reason why the options of the guard can't be set.
 	tableErr, columnErr, optionErr error
 	// conflicts marks the rows that region leaders have refused. It is nil before they are sent.
-	conflicts []bool
+	// oversized marks those of them that would become too large.
+	conflicts, oversized []bool
 
 	// The other fields belong to one pass over the points. builder and guard may be nil.
 	builder *rowBuilder
@@ -46,7 +51,7 @@ func (t *target) beginPass(replace bool) {
 	t.missing.existing = len(t.table.Schema.GetColumns())
 	t.builder, t.tableErr = newRowBuilder(t.table)
 	if t.tableErr == nil && !replace {
-		t.guard = newCollisionGuard(t.builder, t.optionErr)
+		t.guard = newCollisionGuard(t.builder, t.policy, t.optionErr)
 	}
 }
 
@@ -72,14 +77,18 @@ func (t *target) add(ctx context.Context, p Point) error {
 	case len(unknown) > 0:
 		return t.missing.add(ctx, unknown)
 	case t.guard != nil:
-		if err := t.guard.admit(p, row); err != nil && t.isConflicting(row) {
+		if err := t.guard.admit(p, row); err != nil && t.isMarked(t.conflicts, row) {
 			return displacedError{err}
 		} else if err != nil {
 			return err
 		}
 	}
-	if t.builder.rows.Put(row, true); t.isConflicting(row) {
-		return t.guard.refusal(t.guard.rule)
+	t.builder.rows.Put(row, true)
+	switch {
+	case t.isMarked(t.oversized, row):
+		return rowsize.ErrTooLarge
+	case t.isMarked(t.conflicts, row):
+		return t.guard.refusal(t.guard.rule, p)
 	}
 	t.accepted++
 	return nil
@@ -88,18 +97,26 @@ func (t *target) add(ctx context.Context, p Point) error {
 // displacedError refuses a point because of an earlier point that a region leader has refused.
 type displacedError struct{ error }
 
-// isConflicting reports whether a region leader has refused the row with the key of row.
-func (t *target) isConflicting(row sparse.Row) bool {
-	if t.conflicts == nil {
+// isMarked reports whether marks, which may be nil, has true for the row with the key of row.
+func (t *target) isMarked(marks []bool, row sparse.Row) bool {
+	if marks == nil {
 		return false
 	}
 	at, found := t.builder.rows.Find(row)
-	return found && t.conflicts[at]
+	return found && marks[at]
 }
 
 // isComplete reports whether the table has the columns and options that its points need.
 func (t *target) isComplete() bool {
-	return len(t.missing.added) == 0 && (t.guard == nil || len(t.guard.options) == 0 || t.optionErr != nil)
+	if len(t.missing.added) > 0 {
+		return false
+	}
+	return t.guard == nil || t.optionErr != nil || len(t.guard.options) == 0 && !t.needsClaim()
+}
+
+// needsClaim reports whether the table must record the retention policy of the accepted points.
+func (t *target) needsClaim() bool {
+	return t.accepted > 0 && collision.NeedsClaim(t.table.Schema, t.policy)
 }
 
 func (t *target) hasConflicts() bool { return slices.Contains(t.conflicts, true) }
@@ -113,19 +130,26 @@ func (t *target) memoryBytes() int {
 	return bytes
 }
 
-// extend creates the table, or adds its missing columns, or else sets its missing options.
+// extend makes the first change that t needs: it creates the table, adds the missing columns, sets
+// the missing options, or records the retention policy.
 func (w Writer) extend(ctx context.Context, t *target) (err error) {
 	if t.table == nil {
-		if t.table, err = w.getOrCreateTable(ctx, w.inferTable(t.name, t.missing)); isRefusal(err) {
+		if t.table, err = w.getOrCreateTable(ctx, w.inferTable(t.name, t.missing), t.policy); isRefusal(err) {
 			t.tableErr, err = err, nil
 		}
 		return err
 	}
-	changes, refusal := t.missing.changes(len(t.table.Schema.GetPrimaryKey()) > 0), &t.columnErr
-	if len(changes) == 0 {
-		changes, refusal = t.guard.options, &t.optionErr
+	var changed *cluster.Table
+	refusal := &t.optionErr
+	switch {
+	case len(t.missing.added) > 0:
+		refusal = &t.columnErr
+		changed, err = w.changeTable(ctx, t.table, t.missing.changes(len(t.table.Schema.GetPrimaryKey()) > 0))
+	case len(t.guard.options) > 0:
+		changed, err = w.changeTable(ctx, t.table, t.guard.options)
+	default:
+		changed, err = w.claimTable(ctx, t.guard)
 	}
-	changed, err := w.changeTable(ctx, t.table, changes)
 	switch {
 	case errors.Is(err, metasrv.ErrColumnExists): // another writer has added it with another type
 		t.table, err = w.Store.Table(ctx, t.name)

@@ -1,5 +1,6 @@
-// Package collision says which changes to a row would lose a point whose series or time the primary
-// key doesn't hold. Frontends apply the rule within a write, and region leaders to stored rows.
+// Package collision says which changes to a row would lose a point whose series, time or retention
+// policy the primary key doesn't hold. Frontends apply the rule within a write, and region leaders
+// to stored rows.
 package collision
 
 import (
@@ -30,7 +31,7 @@ type Rule struct {
 
 // NewRule returns the rule that the options of s record, with more fixed columns.
 func NewRule(s *metasrvpb.TableSchema, fixed ...string) Rule {
-	r := Rule{KeepValues: s.GetOptions()[OptionAmbiguous] != ""}
+	r := Rule{KeepValues: s.GetOptions()[OptionAmbiguous] != "" || s.GetOptions()[OptionMixed] != ""}
 	for i, c := range s.GetColumns() {
 		if (slices.Contains(fixed, c.GetName()) || s.GetOptions()[TagOption(s, i)] != "") && !slices.Contains(s.GetPrimaryKey(), c.GetName()) {
 			r.Fixed = append(r.Fixed, i)

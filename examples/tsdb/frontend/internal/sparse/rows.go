@@ -42,6 +42,14 @@ func (r Row) search(column int) (int, bool) {
 	return slices.BinarySearchFunc(r, column, func(c Cell, column int) int { return c.Column - column })
 }
 
+// TextBytes returns the size of the strings and bytes in r.
+func (r Row) TextBytes() (bytes int) {
+	for _, c := range r {
+		bytes += len(c.Value.Text())
+	}
+	return bytes
+}
+
 // Rows is a list of rows with distinct primary keys. Find, Put and Compact need exclusive access.
 //
 // Each Put appends a record to a block: the cells of the key, the other cells, and the address of

@@ -620,9 +620,12 @@ type WriteGuard struct {
 	// These columns must not change, not even from or to NULL. Unknown names are ignored.
 	FixedColumns []string `protobuf:"bytes,1,rep,name=fixed_columns,json=fixedColumns,proto3" json:"fixed_columns,omitempty"`
 	// Whether only NULLs may change in the other columns.
-	KeepValues    bool `protobuf:"varint,2,opt,name=keep_values,json=keepValues,proto3" json:"keep_values,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	KeepValues bool `protobuf:"varint,2,opt,name=keep_values,json=keepValues,proto3" json:"keep_values,omitempty"`
+	// The retention policy of the rows, or empty if it is unknown. If the table option
+	// retention_policy names another policy, only NULLs may change. Releases up to 0.4.0 ignore it.
+	RetentionPolicy string `protobuf:"bytes,3,opt,name=retention_policy,json=retentionPolicy,proto3" json:"retention_policy,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *WriteGuard) Reset() {
@@ -669,6 +672,13 @@ func (x *WriteGuard) GetKeepValues() bool {
 	return false
 }
 
+func (x *WriteGuard) GetRetentionPolicy() string {
+	if x != nil {
+		return x.RetentionPolicy
+	}
+	return ""
+}
+
 type WriteResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whether an earlier request with the same write_id has stored this write.
@@ -676,8 +686,14 @@ type WriteResponse struct {
 	// The indexes of the rows that the guard refuses, in ascending order. If there are any, no row is
 	// stored, and the write_id is not remembered.
 	ConflictingRows []uint32 `protobuf:"varint,2,rep,packed,name=conflicting_rows,json=conflictingRows,proto3" json:"conflicting_rows,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Those of conflicting_rows that a merge would make too large for a query to return. A request
+	// without a guard fails with INVALID_ARGUMENT for such rows.
+	OversizedRows []uint32 `protobuf:"varint,3,rep,packed,name=oversized_rows,json=oversizedRows,proto3" json:"oversized_rows,omitempty"`
+	// The rows have no conflicts, but would be the first of a second retention policy. No row is
+	// stored. Set the table option mixed_retention_policies, and repeat the request.
+	MixesPolicies bool `protobuf:"varint,4,opt,name=mixes_policies,json=mixesPolicies,proto3" json:"mixes_policies,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WriteResponse) Reset() {
@@ -722,6 +738,20 @@ func (x *WriteResponse) GetConflictingRows() []uint32 {
 		return x.ConflictingRows
 	}
 	return nil
+}
+
+func (x *WriteResponse) GetOversizedRows() []uint32 {
+	if x != nil {
+		return x.OversizedRows
+	}
+	return nil
+}
+
+func (x *WriteResponse) GetMixesPolicies() bool {
+	if x != nil {
+		return x.MixesPolicies
+	}
+	return false
 }
 
 // Position is a position in a region's log. If two logs have a record with the same epoch at the
@@ -1550,8 +1580,10 @@ type StatusResponse struct {
 	Replicas    []*ReplicaStatus `protobuf:"bytes,5,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	// Whether Install accepts a chunked file, which has the format 4.
 	ReadsChunkedFiles bool `protobuf:"varint,6,opt,name=reads_chunked_files,json=readsChunkedFiles,proto3" json:"reads_chunked_files,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Whether Write sets WriteResponse.oversized_rows and mixes_policies.
+	ChecksSizesAndPolicies bool `protobuf:"varint,7,opt,name=checks_sizes_and_policies,json=checksSizesAndPolicies,proto3" json:"checks_sizes_and_policies,omitempty"`
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -1622,6 +1654,13 @@ func (x *StatusResponse) GetReplicas() []*ReplicaStatus {
 func (x *StatusResponse) GetReadsChunkedFiles() bool {
 	if x != nil {
 		return x.ReadsChunkedFiles
+	}
+	return false
+}
+
+func (x *StatusResponse) GetChecksSizesAndPolicies() bool {
+	if x != nil {
+		return x.ChecksSizesAndPolicies
 	}
 	return false
 }
@@ -1837,15 +1876,18 @@ const file_tsdb_v1_datanode_proto_rawDesc = "" +
 	"\bwrite_id\x18\x02 \x01(\fR\awriteId\x12%\n" +
 	"\x04rows\x18\x03 \x01(\v2\x11.tsdb.v1.RowBatchR\x04rows\x12*\n" +
 	"\x11earlier_write_ids\x18\b \x03(\fR\x0fearlierWriteIds\x12)\n" +
-	"\x05guard\x18\t \x01(\v2\x13.tsdb.v1.WriteGuardR\x05guard\"R\n" +
+	"\x05guard\x18\t \x01(\v2\x13.tsdb.v1.WriteGuardR\x05guard\"}\n" +
 	"\n" +
 	"WriteGuard\x12#\n" +
 	"\rfixed_columns\x18\x01 \x03(\tR\ffixedColumns\x12\x1f\n" +
 	"\vkeep_values\x18\x02 \x01(\bR\n" +
-	"keepValues\"a\n" +
+	"keepValues\x12)\n" +
+	"\x10retention_policy\x18\x03 \x01(\tR\x0fretentionPolicy\"\xaf\x01\n" +
 	"\rWriteResponse\x12%\n" +
 	"\x0erepeated_write\x18\x01 \x01(\bR\rrepeatedWrite\x12)\n" +
-	"\x10conflicting_rows\x18\x02 \x03(\rR\x0fconflictingRows\"2\n" +
+	"\x10conflicting_rows\x18\x02 \x03(\rR\x0fconflictingRows\x12%\n" +
+	"\x0eoversized_rows\x18\x03 \x03(\rR\roversizedRows\x12%\n" +
+	"\x0emixes_policies\x18\x04 \x01(\bR\rmixesPolicies\"2\n" +
 	"\bPosition\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\"u\n" +
@@ -1902,14 +1944,15 @@ const file_tsdb_v1_datanode_proto_rawDesc = "" +
 	"\x0fcommitted_epoch\x18\x02 \x01(\x04H\x00R\x0ecommittedEpoch\x88\x01\x01B\x12\n" +
 	"\x10_committed_epoch\":\n" +
 	"\rStatusRequest\x12)\n" +
-	"\x10without_replicas\x18\x01 \x01(\bR\x0fwithoutReplicas\"\xec\x01\n" +
+	"\x10without_replicas\x18\x01 \x01(\bR\x0fwithoutReplicas\"\xa7\x02\n" +
 	"\x0eStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12!\n" +
 	"\fstorage_uuid\x18\x03 \x01(\tR\vstorageUuid\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\tR\aversion\x122\n" +
 	"\breplicas\x18\x05 \x03(\v2\x16.tsdb.v1.ReplicaStatusR\breplicas\x12.\n" +
-	"\x13reads_chunked_files\x18\x06 \x01(\bR\x11readsChunkedFiles\"\xfd\x03\n" +
+	"\x13reads_chunked_files\x18\x06 \x01(\bR\x11readsChunkedFiles\x129\n" +
+	"\x19checks_sizes_and_policies\x18\a \x01(\bR\x16checksSizesAndPolicies\"\xfd\x03\n" +
 	"\rReplicaStatus\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
