@@ -169,6 +169,13 @@ func (s *NodeStatus) addVerdict(v nodehealth.Verdict) {
 	}
 }
 
+// HasLeft reports whether the node was drained and has announced its stop. Its silence then says
+// nothing about the network. A new metasrv leader doesn't know of earlier announcements, so it
+// assumes one for a drained node until it hears that node.
+func (s *NodeStatus) HasLeft() bool {
+	return s.Record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_DRAINED && (!s.Heard || !s.StoppingSince.IsZero())
+}
+
 // RecentLoad returns the load of one of the node's replicas, up to the node's last report.
 func (s *NodeStatus) RecentLoad(r *RegionReport) RecentLoad {
 	return reports.RecentLoadAt(r, s.loadTime)

@@ -239,6 +239,7 @@ func examplesOfChecks() map[string][]health.Problem {
 			health.DatanodeCauses([]health.Datanode{up, down(2, "a", true), down(3, "a", false)}),
 			health.DatanodeCauses([]health.Datanode{up, down(2, "b", true), down(3, "b", true), down(4, "c", false), down(5, "c", false)}),
 			health.DatanodeCauses([]health.Datanode{down(2, "a", true), down(3, "a", true)}),
+			health.DatanodeCauses([]health.Datanode{up, {ID: 2, Addr: "10.0.0.5:4001", Zone: "b", SilentSince: silent, HasData: true, HasStopped: true}}),
 		),
 		"WithoutParts": health.WithoutParts(slices.Concat(health.Evaluate(silentZoneCluster()).Details, health.Evaluate(leaderless).Details)),
 		"MemberCauses": health.MemberCauses("m1", voters, map[string]time.Time{"m2": silent, "m3": silent}),

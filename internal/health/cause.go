@@ -23,14 +23,21 @@ type Datanode struct {
 	SilentSince time.Time
 	// HasData is true if the datanode has replicas, may have other rows, or belongs to a group.
 	HasData bool
+	// HasStopped is true if the datanode is silent after it has announced an orderly stop.
+	HasStopped bool
 }
 
 func (n Datanode) isUp() bool { return n.SilentSince.IsZero() }
 
+func (n Datanode) isUpOrStopped() bool { return n.isUp() || n.HasStopped }
+
 // DatanodeCauses returns the zones and the datanodes that are down. The size of the result
 // doesn't depend on the number of datanodes.
 func DatanodeCauses(all []Datanode) (causes []Problem) {
-	if len(all) > 1 && !slices.ContainsFunc(all, Datanode.isUp) {
+	if stopped := slices.DeleteFunc(slices.Clone(all), func(n Datanode) bool { return !n.HasStopped || !n.HasData }); len(stopped) > 0 {
+		causes = append(causes, nodesStopped(stopped))
+	}
+	if len(all) > 1 && !slices.ContainsFunc(all, Datanode.isUpOrStopped) {
 		return []Problem{allNodesDown(all)}
 	}
 	lost, named := lostZones(all), map[string]bool{}
@@ -42,7 +49,7 @@ func DatanodeCauses(all []Datanode) (causes []Problem) {
 	var down, unused []Datanode
 	for _, n := range all {
 		switch {
-		case n.isUp() || named[n.Zone]:
+		case n.isUp() || named[n.Zone] || n.HasStopped && n.HasData:
 		case n.HasData:
 			down = append(down, n)
 		default:
@@ -59,14 +66,14 @@ func DatanodeCauses(all []Datanode) (causes []Problem) {
 	return causes
 }
 
-// lostZones returns the datanodes of each zone in which none is up.
+// lostZones returns the datanodes of each zone in which none is up, or was stopped on purpose.
 func lostZones(all []Datanode) map[string][]Datanode {
 	zones := map[string][]Datanode{}
 	for _, n := range all {
 		zones[n.Zone] = append(zones[n.Zone], n)
 	}
 	maps.DeleteFunc(zones, func(zone string, nodes []Datanode) bool {
-		return zone == "" || slices.ContainsFunc(nodes, Datanode.isUp)
+		return zone == "" || slices.ContainsFunc(nodes, Datanode.isUpOrStopped)
 	})
 	return zones
 }
@@ -97,6 +104,17 @@ func nodesDown(nodes []Datanode) Problem {
 	}
 	return rowOf("nodes_down").problem("%s are down: they send no heartbeats", nameNodes(nodes)).
 		advise("Check their machines, their network and their logs, and start them again").
+		ofNodes(nodes)
+}
+
+func nodesStopped(nodes []Datanode) Problem {
+	if len(nodes) == 1 {
+		return rowOf("nodes_down").problem("%s is down: it was stopped in an orderly way, such as by SIGTERM", nameNodes(nodes)).
+			advise("Start it again").
+			ofNodes(nodes)
+	}
+	return rowOf("nodes_down").problem("%s are down: they were stopped in an orderly way, such as by SIGTERM", nameNodes(nodes)).
+		advise("Start them again").
 		ofNodes(nodes)
 }
 

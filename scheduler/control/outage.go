@@ -13,13 +13,18 @@ import (
 type Outage struct {
 	// Nodes is the number of datanodes, of which Failed have failed.
 	Nodes, Failed int
-	byZone        map[string]zoneCount
+	// Stopped is the number of failed datanodes that have announced their stop.
+	Stopped int
+	byZone  map[string]zoneCount
 }
 
 type zoneCount struct{ nodes, failed int }
 
-// Add counts a datanode.
+// Add counts a datanode, unless it was drained and has stopped.
 func (o *Outage) Add(s heartbeat.NodeStatus, failed bool) {
+	if s.HasLeft() {
+		return
+	}
 	if o.byZone == nil {
 		o.byZone = map[string]zoneCount{}
 	}
@@ -30,6 +35,9 @@ func (o *Outage) Add(s heartbeat.NodeStatus, failed bool) {
 	if failed {
 		o.Failed++
 		count.failed++
+	}
+	if failed && !s.StoppingSince.IsZero() {
+		o.Stopped++
 	}
 	o.byZone[zone] = count
 }
@@ -48,6 +56,11 @@ func (o *Outage) Exceeds(c *storagepb.ClusterConfig) bool {
 
 func exceedsLimit(failed, nodes int, c *storagepb.ClusterConfig) bool {
 	return failed > 1 && failed*100 > nodes*int(c.GetMaxFailedPercent())
+}
+
+// IsDueToStops reports whether the failures without an announced stop are within the limit.
+func (o *Outage) IsDueToStops(c *storagepb.ClusterConfig) bool {
+	return !exceedsLimit(o.Failed-o.Stopped, o.Nodes, c)
 }
 
 // CriticalZone returns the largest zone whose loss would stop failover to the other zones, and its

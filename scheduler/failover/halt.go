@@ -28,15 +28,16 @@ type Status struct {
 // heartbeats at about the same time. That pattern suggests a fault of the network or of metasrv,
 // not of the datanodes.
 //
-// Only datanodes that use leases are counted. Long-silent nodes are counted only if canFailOver
-// reports that one of their regions could fail over.
+// Only datanodes that use leases are counted, unless they were drained and have stopped.
+// Long-silent nodes are counted only if canFailOver reports that one of their regions could fail
+// over.
 func detectMassFailure(
 	t *heartbeat.Tracker, statuses []heartbeat.NodeStatus, canFailOver func(metasrv.NodeID) bool, settings *storagepb.ClusterConfig, now time.Time,
 ) control.Halt {
 	var outage control.Outage
 	var silent []silentNode
 	for _, s := range statuses {
-		if !s.Record.GetInfo().GetKeepsLeases() || s.Role != metasrvpb.NodeRole_NODE_ROLE_DATANODE {
+		if !s.Record.GetInfo().GetKeepsLeases() || s.Role != metasrvpb.NodeRole_NODE_ROLE_DATANODE || s.HasLeft() {
 			continue
 		}
 		if silence := t.Silence(s, now); silence >= t.Config().NearFailureTimeout() {
@@ -62,6 +63,10 @@ func detectMassFailure(
 	}
 	reason := fmt.Sprintf("%d of %d datanodes are silent since about the same time, which is more than %d %%: "+
 		"more likely the network or metasrv is at fault", outage.Failed, outage.Nodes, maxPercent)
+	if outage.IsDueToStops(settings) {
+		reason = fmt.Sprintf("%d of %d datanodes are gone since about the same time, which is more than %d %%: "+
+			"%d of them announced an orderly stop, but had not been drained", outage.Failed, outage.Nodes, maxPercent, outage.Stopped)
+	}
 	if omitted := allSilent - len(silent); omitted > 0 {
 		reason += fmt.Sprintf(" (not counting %s without a region that could fail over)", plural.Count(omitted, "silent datanode"))
 	}

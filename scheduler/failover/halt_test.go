@@ -5,8 +5,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/scheduler/internal/termtest"
 )
 
 // routeReads counts how often each route is read.
@@ -83,4 +87,59 @@ func TestSlowStormCheckIsCached(t *testing.T) {
 			t.Error("after the period, no route was read")
 		}
 	})
+}
+
+func TestStoppedNodesInAMassFailure(t *testing.T) {
+	type ids = []metasrv.NodeID
+	spare := ids{4, 5, 6, 7}
+	for name, test := range map[string]struct {
+		drained, stopped, running ids
+		newTerm                   bool
+		// want is a part of the halt's reason, or "" if failover goes on.
+		want string
+	}{
+		"scale-in":                       {drained: spare, stopped: spare, running: ids{1, 2, 3}},
+		"scale-in and one failure":       {drained: spare, stopped: spare, running: ids{1, 2}},
+		"scale-in and two failures":      {drained: spare, stopped: spare, running: ids{1}, want: "2 of 3 datanodes are silent"},
+		"scale-in before the term":       {drained: spare, stopped: spare, running: ids{1, 2}, newTerm: true},
+		"two failures in the next term":  {drained: spare, stopped: spare, running: ids{1}, newTerm: true, want: "2 of 3 datanodes are silent"},
+		"drained, but cut off":           {drained: spare, running: ids{1, 2, 3}, want: "network"},
+		"stopped, but not drained":       {stopped: spare, running: ids{1, 2, 3}, want: "4 of them announced an orderly stop"},
+		"one stopped, and five are lost": {stopped: ids{7}, running: ids{1}, want: "network"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			start(t, 7, func(t *testing.T, c *cluster) {
+				for _, id := range test.drained {
+					c.MustPropose(storagepb.CommandKind_COMMAND_KIND_SET_NODE_STATE,
+						&storagepb.SetNodeState{NodeId: uint64(id), Drain: metasrvpb.NodeDrain_NODE_DRAIN_DRAINED})
+				}
+				for _, id := range test.stopped {
+					c.nodes[id].OnReport = func(req *metasrvpb.HeartbeatRequest) { req.Stopping = true }
+					c.nodes[id].SendHeartbeat()
+				}
+				if test.newTerm {
+					c.beginTerm(1, 2, 3)
+				}
+				c.beat(5*time.Second, test.running...)
+				p, err := c.f.newPlanner(t.Context(), c.View(), time.Now())
+				if err != nil {
+					t.Fatal(err)
+				}
+				halt, err := c.f.updateHalt(p)
+				if err != nil || !strings.Contains(halt.Reason, test.want) || (halt.Kind == "") != (test.want == "") {
+					t.Errorf("the halt is %q (%v), want %q", halt.Reason, err, test.want)
+				}
+			})
+		})
+	}
+}
+
+// beginTerm replaces the failover loop by that of a new metasrv leader, to which nodes connect.
+func (c *cluster) beginTerm(nodes ...metasrv.NodeID) {
+	c.f = New(termtest.Begin(c.T, c, 2), NewMetrics())
+	for _, id := range nodes {
+		if err := c.nodes[id].ConnectTo(c.f.Tracker, c.f.Dispatcher); err != nil {
+			c.Fatal(err)
+		}
+	}
 }

@@ -27,7 +27,7 @@ func datanodeCauses(
 	for _, s := range statuses {
 		// A drained datanode may be stopped. While it runs, it shows that its zone is up.
 		drained := s.Record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_DRAINED
-		if s.Role != metasrvpb.NodeRole_NODE_ROLE_DATANODE || drained && s.State != metasrvpb.NodeState_NODE_STATE_LIVE {
+		if s.Role != metasrvpb.NodeRole_NODE_ROLE_DATANODE || drained && s.State != metasrvpb.NodeState_NODE_STATE_LIVE || s.HasLeft() {
 			continue
 		}
 		info := s.Record.GetInfo()
@@ -38,6 +38,7 @@ func datanodeCauses(
 		failed := hasFailed(c, s) || lostZones[n.Zone]
 		if failed && !isFlapping(s) && !drained && !c.OmitsReplicaReport(uint64(s.ID)) {
 			n.SilentSince = c.Now.Add(-t.Downtime(s, c.Now))
+			n.HasStopped = !s.StoppingSince.IsZero()
 			n.HasData = n.HasData || moves.CheckNoUnlistedData(c, s.Record) != nil
 		}
 		nodes = append(nodes, n)

@@ -60,7 +60,9 @@ func purgeNotices(s *snapshot) []health.Problem {
 }
 
 func nodeTLSNotices(s *snapshot) []health.Problem {
-	isSilent := func(n heartbeat.NodeStatus) bool { return n.State != metasrvpb.NodeState_NODE_STATE_LIVE }
+	isSilent := func(n heartbeat.NodeStatus) bool {
+		return n.State != metasrvpb.NodeState_NODE_STATE_LIVE && !n.HasLeft()
+	}
 	if s.tlsRejection == "" || !slices.ContainsFunc(s.nodes, isSilent) {
 		return nil
 	}

@@ -34,6 +34,9 @@ type zoneProcess struct {
 // zoneProcesses returns the processes of a cluster. c must belong to the term t.
 func (m *Monitor) zoneProcesses(t *control.Term, c *observed.Cluster, nodes []heartbeat.NodeStatus) (all []zoneProcess) {
 	for _, s := range nodes {
+		if s.HasLeft() {
+			continue
+		}
 		p := zoneProcess{zone: s.Record.GetInfo().GetLabels()["zone"], hasStopped: !s.StoppingSince.IsZero()}
 		silence := c.Tracker.Silence(s, c.Now)
 		// A live node counts once a heartbeat is overdue, so that the first failure finds its whole
