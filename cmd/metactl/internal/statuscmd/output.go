@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/describe"
@@ -16,10 +17,13 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-func showStatus(env *ctl.Env, healthStatus health.Status, results []probe.Result, stats *metasrvpb.StatsResponse) error {
+func showStatus(env *ctl.Env, found Result) error {
 	if env.Format == output.FormatJSON {
-		return PrintJSON(env, healthStatus, results, stats)
+		return printJSON(env, found)
 	}
+	healthStatus := found.HealthStatus
+	results := found.Results
+	stats := found.stats
 	return env.Out.PrintBuffered(func(w *output.Printer) {
 		screen := screen(env, w)
 		if w.Terminal {
@@ -34,11 +38,18 @@ func showStatus(env *ctl.Env, healthStatus health.Status, results []probe.Result
 		if stats != nil {
 			screen.Paragraph("nodes   ", fmt.Sprintf("%d live, %d suspect, %d down%s; %.0f RCU/s, %.0f WCU/s",
 				stats.LiveNodes, stats.SuspectNodes, stats.DownNodes, describe.UnknownNodes(stats), stats.RcusPerSecond, stats.WcusPerSecond))
+			if len(found.down) > 0 {
+				screen.Paragraph("down    ", downLine(found.down))
+			}
 			screen.Paragraph("holds   ", fmt.Sprintf("%s, %s, %s, %s", plural.Count(stats.Catalogs, "catalog"), plural.Count(stats.Schemas, "schema"),
 				plural.Count(stats.Tables, "table"), plural.Count(stats.Regions, "region")))
 		}
 		if !w.Terminal {
-			for _, notice := range healthStatus.Notices {
+			causes, harmless := health.SplitNotices(health.WithoutParts(healthStatus.Causes))
+			for _, cause := range causes {
+				w.Printf("cause   %s\n", cause.String())
+			}
+			for _, notice := range slices.Concat(health.Texts(harmless), healthStatus.Notices) {
 				w.Printf("notice  %s\n", notice)
 			}
 		}
@@ -88,6 +99,10 @@ func leaderLine(results []probe.Result) string {
 
 // PrintJSON prints the JSON document of "metactl status".
 func PrintJSON(env *ctl.Env, healthStatus health.Status, results []probe.Result, stats *metasrvpb.StatsResponse) error {
+	return printJSON(env, Result{HealthStatus: healthStatus, Results: results, stats: stats})
+}
+
+func printJSON(env *ctl.Env, found Result) error {
 	type member struct {
 		Endpoint string          `json:"endpoint"`
 		Member   string          `json:"member,omitempty"`
@@ -98,8 +113,9 @@ func PrintJSON(env *ctl.Env, healthStatus health.Status, results []probe.Result,
 		Health  health.Status   `json:"health"`
 		Members []member        `json:"members"`
 		Stats   json.RawMessage `json:"stats,omitempty"`
-	}{Health: healthStatus, Members: []member{}}
-	for _, a := range results {
+		Down    []downDatanode  `json:"downDatanodes,omitempty"`
+	}{Health: found.HealthStatus, Members: []member{}, Down: found.down}
+	for _, a := range found.Results {
 		m := member{Endpoint: a.Endpoint, Member: a.ID, Error: probe.ErrorReason(a.Err)}
 		if a.Err == nil {
 			b, err := output.ToJSON(a.Status)
@@ -110,8 +126,8 @@ func PrintJSON(env *ctl.Env, healthStatus health.Status, results []probe.Result,
 		}
 		doc.Members = append(doc.Members, m)
 	}
-	if stats != nil {
-		b, err := output.ToJSON(stats)
+	if found.stats != nil {
+		b, err := output.ToJSON(found.stats)
 		if err != nil {
 			return err
 		}

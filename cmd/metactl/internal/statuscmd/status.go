@@ -34,8 +34,9 @@ func New(env *ctl.Env) *cobra.Command {
   degraded     metasrv takes writes, but something is broken or short of replicas (exit code 3)
   unavailable  no metasrv leader takes writes (exit code 4)
 
-On a terminal, it says OUTAGE if requests for rows fail, and names the causes. The JSON has them as "outage" and "causes".
-Then it names each problem, with the command that helps. Notices, such as old backups, don't change the health status.
+It names the causes, and each datanode that is down. On a terminal, it says OUTAGE if requests for rows fail.
+The JSON has these as "causes", "downDatanodes" and "outage".
+It names each problem, with the command that helps. Notices, such as old backups, don't change the health status.
 A non-voter that is missing or not ready is a problem, too. So is an endpoint whose member waits to be added.
 The exit code is 1 if no member responds. The JSON has the kind of each problem, and docs/problems.md has its runbook.
 
@@ -64,6 +65,8 @@ type Result struct {
 	Results      []probe.Result
 	// stats holds the cluster-wide totals, or nil if they could not be fetched.
 	stats *metasrvpb.StatsResponse
+	// down has the datanodes that are down. Only runStatus sets it.
+	down []downDatanode
 }
 
 // runStatus prints the cluster status. It first waits for the cluster to become healthy, for at
@@ -73,7 +76,8 @@ func runStatus(ctx context.Context, env *ctl.Env, wait time.Duration) error {
 	if err != nil {
 		return err
 	}
-	if err := showStatus(env, found.HealthStatus, found.Results, found.stats); err != nil {
+	found.down = listDownDatanodes(ctx, env, found)
+	if err := showStatus(env, found); err != nil {
 		return err
 	}
 	shown := env.Err.Terminal && env.Format != output.FormatJSON
@@ -171,5 +175,5 @@ func CheckCluster(ctx context.Context, env *ctl.Env) (Result, error) {
 			cluster.ProbeProblems = append(cluster.ProbeProblems, health.StatsUnavailable(err))
 		}
 	}
-	return Result{health.Evaluate(cluster), results, cluster.Stats}, nil
+	return Result{HealthStatus: health.Evaluate(cluster), Results: results, stats: cluster.Stats}, nil
 }
