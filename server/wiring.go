@@ -76,7 +76,7 @@ func newServer(cfg Config) (*Server, error) {
 	s.monitor = monitor.New(m, monitor.Sources{
 		Authorizer: s.authorizer, Conns: s.conns, Backups: backups, Certificates: certificates, Settings: s.securitySettings,
 		CheckForwarding: s.leader.CheckConn, MemoryLimit: heap.UsableBytes, AdmitsMembers: cfg.InitialClusterState == raftfsm.ClusterAuto,
-		RebuildsAtStart: cfg.RestoreFrom == restoreFromDatanodes && !cfg.runsInChart(),
+		RebuildsAtStart: cfg.RestoreFrom == restoreFromDatanodes && !cfg.runsInChart(), SharedFlags: cfg.sharedFlags(backups),
 	})
 	s.duties = &duties.LeaderLoopRunner{
 		Member: m, Authorizer: s.authorizer, Checks: s.monitor, Flags: cfg.schedulerFlags(), Loads: s.loads, Backups: backups, Platform: platform,

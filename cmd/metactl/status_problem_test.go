@@ -181,6 +181,9 @@ func exampleProblems() map[string][]health.Problem {
 	all["NodeTLSFailures"] = []health.Problem{health.NodeTLSFailures("m1", "from 10.0.0.7")}
 	all["RestoredTokensUnconfirmed"] = []health.Problem{health.RestoredTokensUnconfirmed([]string{"ann (admin)"})}
 	all["SettingsDiffer"] = []health.Problem{health.SettingsDiffer(health.MemberSettings{"m1": {Auth: true}, "m2": {}})}
+	all["FlagsDiffer"] = []health.Problem{health.FlagsDiffer(health.MemberFlags{
+		"m1": {"election-timeout": "300ms"}, "m2": {"election-timeout": "300ms"}, "m3": {"election-timeout": "30s"},
+	})}
 	all["PeerIdentityUnchecked"] = []health.Problem{health.PeerIdentityUnchecked([]string{"m1"})}
 	tlsErrors := []string{"the certificate is valid for m2.example, not 10.0.0.2", "needs TLS", "expired", "unknown authority", "may not be allowed"}
 	for fault, cause := range tlsErrors {

@@ -51,18 +51,22 @@ func SecuritySettings() []SecuritySetting {
 // MemberSettings maps member ids to their security settings.
 type MemberSettings map[string]*metasrvpb.SecuritySettings
 
-// groupByValue groups the member ids by their value for setting s. Each group is sorted.
-func (all MemberSettings) groupByValue(s SecuritySetting) map[string][]string {
-	ids := map[string][]string{}
-	for _, id := range slices.Sorted(maps.Keys(all)) {
-		ids[s.Value(all[id])] = append(ids[s.Value(all[id])], id)
+// flags returns the security settings as text.
+func (all MemberSettings) flags() MemberFlags {
+	flags := MemberFlags{}
+	for id, set := range all {
+		flags[id] = map[string]string{}
+		for _, s := range SecuritySettings() {
+			flags[id][s.Flag] = s.Value(set)
+		}
 	}
-	return ids
+	return flags
 }
 
 // Differences returns the settings that differ between the members.
 func (all MemberSettings) Differences() []SecuritySetting {
-	return slices.DeleteFunc(SecuritySettings(), func(s SecuritySetting) bool { return len(all.groupByValue(s)) < 2 })
+	differing := all.flags().Differences()
+	return slices.DeleteFunc(SecuritySettings(), func(s SecuritySetting) bool { return !slices.Contains(differing, s.Flag) })
 }
 
 // Notices returns warnings about settings that differ between members, and about members that
@@ -80,22 +84,13 @@ func (all MemberSettings) Notices() (notices []Problem) {
 
 // SettingsDiffer describes members with different security settings.
 func SettingsDiffer(all MemberSettings) Problem {
-	var differences []string
-	p := rowOf("settings_differ").problem("the security settings of the members differ: ").
+	flags := all.flags()
+	p := rowOf("settings_differ").problem("the security settings of the members differ: %s", flags.describeDifferences()).
 		suchAs(subjects(subjectMember, slices.Sorted(maps.Keys(all)))...).
 		run("Give all members the same files and flags. After a change of its flags, restart a member", cmdRestartMember)
-	for _, s := range all.Differences() {
-		var values []string
-		ids := all.groupByValue(s)
-		for _, value := range slices.Sorted(maps.Keys(ids)) {
-			values = append(values, value+" at "+strings.Join(ids[value], ", "))
-		}
-		differences = append(differences, "--"+s.Flag+" is "+strings.Join(values, " but "))
-		if s.Flag == "auth" && !all[ids["on"][0]].GetAuthRequired() {
-			p = p.run("A member without --auth opens the whole cluster. To keep it from serving clients", "metactl auth require")
-		}
+	if ids := flags.groupByValue("auth"); len(ids) > 1 && !all[ids["on"][0]].GetAuthRequired() {
+		p = p.run("A member without --auth opens the whole cluster. To keep it from serving clients", "metactl auth require")
 	}
-	p.description += strings.Join(differences, "; ")
 	return p
 }
 

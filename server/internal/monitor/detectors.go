@@ -28,7 +28,7 @@ var (
 		nodeTLSNotices, rollbackNotices, servingNotices, zoneNotices, misspeltZoneNotices,
 		blockedNotices, copyNotices, dataVersionNotices, refusedSenderNotices,
 		flapNotices, loadNotices, schedulerNotices, tableChangeNotices,
-		linkNotices, membershipNotices, securityNotices, retentionNotices, expiryNotices,
+		linkNotices, membershipNotices, flagNotices, securityNotices, retentionNotices, expiryNotices,
 	}
 )
 

@@ -152,6 +152,10 @@ var clusterFaults = []fault{
 	{"scheduler_paused", func(s *snapshot) { s.scheduler.Pause = &metasrvpb.SchedulerPause{SinceMs: s.now.UnixMilli()} }},
 	{"policy_set_back", func(s *snapshot) { s.scheduler.Policies[0].SetBack = true }},
 	{"faulty_member_link", func(s *snapshot) { addLinks(s.members, "ab=LOSSY") }},
+	{"flags_differ", func(s *snapshot) {
+		s.sharedFlags = map[string]string{"down-after": "10s"}
+		s.members[1].Report = &peerpb.MemberReport{Problems: s.members[1].Report.GetProblems(), SharedFlags: map[string]string{"down-after": "1m0s"}}
+	}},
 	{"settings_differ", func(s *snapshot) { s.security = health.MemberSettings{"a": {Tls: true}, "b": {}} }},
 	{"token_expires", func(s *snapshot) { s.expiries = []*peerpb.Expiry{{Kind: health.CredentialToken, Name: "dn1"}} }},
 	{"unknown", func(s *snapshot) {
@@ -202,6 +206,10 @@ func TestHarmlessSnapshots(t *testing.T) {
 		"a member in a zone without datanodes":           func(s *snapshot) { setZones(s, "c", "a", "b") },
 		"a member in one of two similar zones":           func(s *snapshot) { setZones(s, "C", "c", "C") },
 		"a member and datanodes without zones":           func(s *snapshot) { setZones(s, "", " ", "b") },
+		"a member of another release, which reports other flags": func(s *snapshot) {
+			s.sharedFlags = map[string]string{"down-after": "10s"}
+			s.members[1].Report = &peerpb.MemberReport{SharedFlags: map[string]string{"future": "on"}}
+		},
 		"a short stall": func(s *snapshot) {
 			s.progress = &ProcedureProgress{LongestStall: moves.StalledProcedure{For: time.Minute}}
 		},

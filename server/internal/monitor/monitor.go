@@ -69,6 +69,8 @@ type Sources struct {
 	Certificates map[string]*certs.Store
 	// Settings returns the member's current security settings.
 	Settings func() *metasrvpb.SecuritySettings
+	// SharedFlags has the member's values of the flags that all members must share.
+	SharedFlags map[string]string
 	// CheckForwarding returns the metasrv leader and the reason if calls can't be forwarded to it.
 	CheckForwarding func() (unreachable *metasrvpb.Member, reason string)
 	// MemoryLimit returns how many bytes of live data the member can hold.

@@ -106,6 +106,20 @@ func membershipNotices(s *snapshot) []health.Problem {
 	return nil
 }
 
+// flagNotices compares the flags that all members must share.
+func flagNotices(s *snapshot) []health.Problem {
+	all := health.MemberFlags{s.id: s.sharedFlags}
+	for _, other := range s.members {
+		if flags := other.Report.GetSharedFlags(); len(flags) > 0 {
+			all[other.Record.GetId()] = flags
+		}
+	}
+	if len(all.Differences()) == 0 {
+		return nil
+	}
+	return []health.Problem{health.FlagsDiffer(all)}
+}
+
 func securityNotices(s *snapshot) []health.Problem {
 	return append(s.security.Notices(), restoredTokenNotices(s.view, s.now)...)
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/reach"
 )
 
-// FillReport fills r, this member's report to the metasrv leader, with local problems, security
+// FillReport fills r, this member's report to the metasrv leader, with local problems,
 // settings and reachability data.
 func (m *Monitor) FillReport(r *peerpb.MemberReport) {
 	if !m.serving.Load() {
@@ -27,6 +27,7 @@ func (m *Monitor) FillReport(r *peerpb.MemberReport) {
 	problems, notices := m.ownProblems(s)
 	r.Problems, r.Notices = health.ToProtos(problems), health.ToProtos(notices)
 	r.ProcessId = s.status.Process
+	r.SharedFlags = m.SharedFlags
 	r.ForeignNodes = m.foreign.recent(s.now)
 	r.Unreachable = len(s.cutOffNodes) > 0
 	r.Security, r.Expiries = m.Settings(), access.ExpiringSoon(m.Authorizer.CallerCredentials(s.now), s.now)

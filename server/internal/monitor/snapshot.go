@@ -51,6 +51,7 @@ type snapshot struct {
 	// readCluster adds these fields. scheduler is nil if the settings can't be read.
 	scheduler       *decision.Settings
 	security        health.MemberSettings
+	sharedFlags     map[string]string
 	expiries        []*peerpb.Expiry
 	foreignNodes    []*peerpb.ForeignNode
 	admitsMembers   bool
@@ -144,6 +145,7 @@ func (m *Monitor) readCluster(ctx context.Context, s *snapshot, t *member.Term) 
 		s.scheduler = &set
 	}
 	s.security = m.memberSecuritySettings(s.members)
+	s.sharedFlags = m.SharedFlags
 	s.expiries = access.ExpiringSoon(m.Authorizer.CallerCredentials(s.now), s.now)
 	s.foreignNodes = m.foreign.recent(s.now)
 	s.admitsMembers = m.AdmitsMembers

@@ -970,7 +970,10 @@ type MemberReport struct {
 	// A number that changes with each start of the member.
 	ProcessId uint64 `protobuf:"varint,11,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"`
 	// The datanodes of other clusters that the member has recently refused, at most 1,000.
-	ForeignNodes  []*ForeignNode `protobuf:"bytes,12,rep,name=foreign_nodes,json=foreignNodes,proto3" json:"foreign_nodes,omitempty"`
+	ForeignNodes []*ForeignNode `protobuf:"bytes,12,rep,name=foreign_nodes,json=foreignNodes,proto3" json:"foreign_nodes,omitempty"`
+	// The values of the flags that all members must share, by flag. They contain no secrets. Releases
+	// up to 0.4.0 send none.
+	SharedFlags   map[string]string `protobuf:"bytes,40,rep,name=shared_flags,json=sharedFlags,proto3" json:"shared_flags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1085,6 +1088,13 @@ func (x *MemberReport) GetProcessId() uint64 {
 func (x *MemberReport) GetForeignNodes() []*ForeignNode {
 	if x != nil {
 		return x.ForeignNodes
+	}
+	return nil
+}
+
+func (x *MemberReport) GetSharedFlags() map[string]string {
+	if x != nil {
+		return x.SharedFlags
 	}
 	return nil
 }
@@ -3468,7 +3478,7 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\tnot_ready\x18\x06 \x01(\tR\bnotReady\x12\x18\n" +
 	"\anotices\x18\a \x03(\tR\anotices\x125\n" +
 	"\x06report\x18\b \x01(\v2\x1d.metasrv.peer.v1.MemberReportR\x06report\x121\n" +
-	"\x04ping\x18\t \x01(\v2\x1d.metasrv.peer.v1.PingResponseR\x04ping\"\x9a\x04\n" +
+	"\x04ping\x18\t \x01(\v2\x1d.metasrv.peer.v1.PingResponseR\x04ping\"\xad\x05\n" +
 	"\fMemberReport\x12'\n" +
 	"\x0fleader_priority\x18\x01 \x01(\rR\x0eleaderPriority\x12$\n" +
 	"\x0ewrite_times_us\x18\x02 \x03(\x04R\fwriteTimesUs\x12\x18\n" +
@@ -3483,7 +3493,11 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	" \x03(\v2\x13.metasrv.v1.ProblemR\anotices\x12\x1d\n" +
 	"\n" +
 	"process_id\x18\v \x01(\x04R\tprocessId\x12A\n" +
-	"\rforeign_nodes\x18\f \x03(\v2\x1c.metasrv.peer.v1.ForeignNodeR\fforeignNodes\"y\n" +
+	"\rforeign_nodes\x18\f \x03(\v2\x1c.metasrv.peer.v1.ForeignNodeR\fforeignNodes\x12Q\n" +
+	"\fshared_flags\x18( \x03(\v2..metasrv.peer.v1.MemberReport.SharedFlagsEntryR\vsharedFlags\x1a>\n" +
+	"\x10SharedFlagsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"y\n" +
 	"\x04Link\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\tR\bmemberId\x12\"\n" +
 	"\rround_trip_us\x18\x02 \x01(\x04R\vroundTripUs\x120\n" +
@@ -3686,7 +3700,7 @@ func file_metasrv_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_metasrv_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
+var file_metasrv_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
 var file_metasrv_peer_v1_peer_proto_goTypes = []any{
 	(LinkState)(0),              // 0: metasrv.peer.v1.LinkState
 	(Standing)(0),               // 1: metasrv.peer.v1.Standing
@@ -3733,11 +3747,12 @@ var file_metasrv_peer_v1_peer_proto_goTypes = []any{
 	(*LoadKey)(nil),             // 42: metasrv.peer.v1.LoadKey
 	(*LoadHistory)(nil),         // 43: metasrv.peer.v1.LoadHistory
 	(*AuditRequest)(nil),        // 44: metasrv.peer.v1.AuditRequest
-	(*v1.Problem)(nil),          // 45: metasrv.v1.Problem
-	(*v1.SecuritySettings)(nil), // 46: metasrv.v1.SecuritySettings
-	(v1.Role)(0),                // 47: metasrv.v1.Role
-	(*v11.MemberRecord)(nil),    // 48: metasrv.storage.v1.MemberRecord
-	(*v11.RecordCalls)(nil),     // 49: metasrv.storage.v1.RecordCalls
+	nil,                         // 45: metasrv.peer.v1.MemberReport.SharedFlagsEntry
+	(*v1.Problem)(nil),          // 46: metasrv.v1.Problem
+	(*v1.SecuritySettings)(nil), // 47: metasrv.v1.SecuritySettings
+	(v1.Role)(0),                // 48: metasrv.v1.Role
+	(*v11.MemberRecord)(nil),    // 49: metasrv.storage.v1.MemberRecord
+	(*v11.RecordCalls)(nil),     // 50: metasrv.storage.v1.RecordCalls
 }
 var file_metasrv_peer_v1_peer_proto_depIdxs = []int32{
 	7,  // 0: metasrv.peer.v1.Request.term:type_name -> metasrv.peer.v1.TermRequest
@@ -3762,40 +3777,41 @@ var file_metasrv_peer_v1_peer_proto_depIdxs = []int32{
 	12, // 19: metasrv.peer.v1.PingResponse.links:type_name -> metasrv.peer.v1.Link
 	11, // 20: metasrv.peer.v1.TermResponse.report:type_name -> metasrv.peer.v1.MemberReport
 	9,  // 21: metasrv.peer.v1.TermResponse.ping:type_name -> metasrv.peer.v1.PingResponse
-	45, // 22: metasrv.peer.v1.MemberReport.problems:type_name -> metasrv.v1.Problem
-	46, // 23: metasrv.peer.v1.MemberReport.security:type_name -> metasrv.v1.SecuritySettings
+	46, // 22: metasrv.peer.v1.MemberReport.problems:type_name -> metasrv.v1.Problem
+	47, // 23: metasrv.peer.v1.MemberReport.security:type_name -> metasrv.v1.SecuritySettings
 	14, // 24: metasrv.peer.v1.MemberReport.expiries:type_name -> metasrv.peer.v1.Expiry
-	45, // 25: metasrv.peer.v1.MemberReport.notices:type_name -> metasrv.v1.Problem
+	46, // 25: metasrv.peer.v1.MemberReport.notices:type_name -> metasrv.v1.Problem
 	13, // 26: metasrv.peer.v1.MemberReport.foreign_nodes:type_name -> metasrv.peer.v1.ForeignNode
-	0,  // 27: metasrv.peer.v1.Link.state:type_name -> metasrv.peer.v1.LinkState
-	47, // 28: metasrv.peer.v1.Expiry.role:type_name -> metasrv.v1.Role
-	48, // 29: metasrv.peer.v1.PublishRequest.member:type_name -> metasrv.storage.v1.MemberRecord
-	19, // 30: metasrv.peer.v1.HistoryRequest.process:type_name -> metasrv.peer.v1.Process
-	24, // 31: metasrv.peer.v1.HistoryResponse.members:type_name -> metasrv.peer.v1.HistoryMember
-	23, // 32: metasrv.peer.v1.HistoryResponse.committed:type_name -> metasrv.peer.v1.LogPosition
-	21, // 33: metasrv.peer.v1.HistoryResponse.empty:type_name -> metasrv.peer.v1.EmptyMember
-	22, // 34: metasrv.peer.v1.HistoryResponse.initial_members:type_name -> metasrv.peer.v1.InitialMember
-	26, // 35: metasrv.peer.v1.JoinRequest.auto:type_name -> metasrv.peer.v1.AutoJoin
-	1,  // 36: metasrv.peer.v1.JoinResponse.standing:type_name -> metasrv.peer.v1.Standing
-	32, // 37: metasrv.peer.v1.HashesResponse.hashes:type_name -> metasrv.peer.v1.StateHash
-	42, // 38: metasrv.peer.v1.LoadsRequest.copy_after:type_name -> metasrv.peer.v1.LoadKey
-	35, // 39: metasrv.peer.v1.LoadsResponse.records:type_name -> metasrv.peer.v1.LoadRecord
-	43, // 40: metasrv.peer.v1.LoadsResponse.histories:type_name -> metasrv.peer.v1.LoadHistory
-	37, // 41: metasrv.peer.v1.LoadRecord.minute:type_name -> metasrv.peer.v1.MinuteLoads
-	38, // 42: metasrv.peer.v1.LoadRecord.tables:type_name -> metasrv.peer.v1.TableLoads
-	41, // 43: metasrv.peer.v1.LoadRecord.window_end:type_name -> metasrv.peer.v1.WindowEnd
-	36, // 44: metasrv.peer.v1.LoadRecord.replaced:type_name -> metasrv.peer.v1.ReplacedRegions
-	40, // 45: metasrv.peer.v1.ReplacedRegions.origins:type_name -> metasrv.peer.v1.RegionOrigin
-	39, // 46: metasrv.peer.v1.TableLoads.sparse_tables:type_name -> metasrv.peer.v1.SparseTableLoads
-	40, // 47: metasrv.peer.v1.SparseTableLoads.origins:type_name -> metasrv.peer.v1.RegionOrigin
-	2,  // 48: metasrv.peer.v1.LoadKey.kind:type_name -> metasrv.peer.v1.LoadKind
-	42, // 49: metasrv.peer.v1.LoadHistory.key:type_name -> metasrv.peer.v1.LoadKey
-	49, // 50: metasrv.peer.v1.AuditRequest.record:type_name -> metasrv.storage.v1.RecordCalls
-	51, // [51:51] is the sub-list for method output_type
-	51, // [51:51] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	45, // 27: metasrv.peer.v1.MemberReport.shared_flags:type_name -> metasrv.peer.v1.MemberReport.SharedFlagsEntry
+	0,  // 28: metasrv.peer.v1.Link.state:type_name -> metasrv.peer.v1.LinkState
+	48, // 29: metasrv.peer.v1.Expiry.role:type_name -> metasrv.v1.Role
+	49, // 30: metasrv.peer.v1.PublishRequest.member:type_name -> metasrv.storage.v1.MemberRecord
+	19, // 31: metasrv.peer.v1.HistoryRequest.process:type_name -> metasrv.peer.v1.Process
+	24, // 32: metasrv.peer.v1.HistoryResponse.members:type_name -> metasrv.peer.v1.HistoryMember
+	23, // 33: metasrv.peer.v1.HistoryResponse.committed:type_name -> metasrv.peer.v1.LogPosition
+	21, // 34: metasrv.peer.v1.HistoryResponse.empty:type_name -> metasrv.peer.v1.EmptyMember
+	22, // 35: metasrv.peer.v1.HistoryResponse.initial_members:type_name -> metasrv.peer.v1.InitialMember
+	26, // 36: metasrv.peer.v1.JoinRequest.auto:type_name -> metasrv.peer.v1.AutoJoin
+	1,  // 37: metasrv.peer.v1.JoinResponse.standing:type_name -> metasrv.peer.v1.Standing
+	32, // 38: metasrv.peer.v1.HashesResponse.hashes:type_name -> metasrv.peer.v1.StateHash
+	42, // 39: metasrv.peer.v1.LoadsRequest.copy_after:type_name -> metasrv.peer.v1.LoadKey
+	35, // 40: metasrv.peer.v1.LoadsResponse.records:type_name -> metasrv.peer.v1.LoadRecord
+	43, // 41: metasrv.peer.v1.LoadsResponse.histories:type_name -> metasrv.peer.v1.LoadHistory
+	37, // 42: metasrv.peer.v1.LoadRecord.minute:type_name -> metasrv.peer.v1.MinuteLoads
+	38, // 43: metasrv.peer.v1.LoadRecord.tables:type_name -> metasrv.peer.v1.TableLoads
+	41, // 44: metasrv.peer.v1.LoadRecord.window_end:type_name -> metasrv.peer.v1.WindowEnd
+	36, // 45: metasrv.peer.v1.LoadRecord.replaced:type_name -> metasrv.peer.v1.ReplacedRegions
+	40, // 46: metasrv.peer.v1.ReplacedRegions.origins:type_name -> metasrv.peer.v1.RegionOrigin
+	39, // 47: metasrv.peer.v1.TableLoads.sparse_tables:type_name -> metasrv.peer.v1.SparseTableLoads
+	40, // 48: metasrv.peer.v1.SparseTableLoads.origins:type_name -> metasrv.peer.v1.RegionOrigin
+	2,  // 49: metasrv.peer.v1.LoadKey.kind:type_name -> metasrv.peer.v1.LoadKind
+	42, // 50: metasrv.peer.v1.LoadHistory.key:type_name -> metasrv.peer.v1.LoadKey
+	50, // 51: metasrv.peer.v1.AuditRequest.record:type_name -> metasrv.storage.v1.RecordCalls
+	52, // [52:52] is the sub-list for method output_type
+	52, // [52:52] is the sub-list for method input_type
+	52, // [52:52] is the sub-list for extension type_name
+	52, // [52:52] is the sub-list for extension extendee
+	0,  // [0:52] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_peer_v1_peer_proto_init() }
@@ -3827,7 +3843,7 @@ func file_metasrv_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_peer_v1_peer_proto_rawDesc), len(file_metasrv_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   42,
+			NumMessages:   43,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
