@@ -17,6 +17,9 @@ const FirstAssignedNodeID = 10_001
 // NodeNameLabel is the label with the name of a node. metasrv assigns the same id to the same name.
 const NodeNameLabel = "name"
 
+// AutoIDLabel is "true" for a datanode with a name and an automatic id.
+const AutoIDLabel = "auto-id"
+
 // StoreID identifies a shared store, such as an S3 bucket. 0 stands for the datanodes' own disks.
 type StoreID uint64
 

@@ -27,6 +27,9 @@ type SessionConfig struct {
 	// Newer reports whether a newer heartbeat is already queued on the stream. A nil function
 	// counts as false.
 	Newer func() bool
+	// LastCompleteReplica returns a region whose only complete replica is in the node's current
+	// data folder, or 0. A nil function finds none.
+	LastCompleteReplica func(context.Context, metasrv.NodeID) (metasrv.RegionID, error)
 }
 
 // Session handles the heartbeats of one stream. It is not safe for concurrent use.
@@ -96,7 +99,8 @@ func NewSession(cfg SessionConfig) *Session {
 //   - ErrInvalidArgument: the heartbeat names no node, or another node than before, or the address
 //     of another running datanode.
 //   - ErrStaleIncarnation: another process has registered as the node since.
-//   - ErrNodeIDTaken: another process is registered as the node, and sends heartbeats.
+//   - ErrNodeIDTaken: another process is registered as the node, and sends heartbeats, or has
+//     taken the id over and has a region's last complete replica.
 //   - ErrNodeRemoved: the node was removed.
 //   - ErrStreamReplaced: the process has opened another stream.
 //   - ErrNotLeader, ErrNotReady, ErrOverloaded, ErrOutcomeUnknown: the registration could not be
@@ -105,7 +109,12 @@ func NewSession(cfg SessionConfig) *Session {
 func (s *Session) HandleBeat(ctx context.Context, req *metasrvpb.HeartbeatRequest) (*metasrvpb.HeartbeatResponse, error) {
 	arrived := time.Now()
 	defer s.unlockTakeover()
-	if err := s.register(ctx, arrived, req); err != nil {
+	isFirst := s.stream == nil
+	err := s.register(ctx, arrived, req)
+	if isFirst {
+		s.recordRegistration(req, err)
+	}
+	if err != nil {
 		return nil, err
 	}
 	delays := &s.cfg.Tracker.pacer.Delays

@@ -203,7 +203,12 @@ func (s *Session) proposeRegistration(ctx context.Context, arrived time.Time, va
 			value, _ = s.cfg.Viewer.View().Get(registry.NodeKey(id)) // reread: another process may have registered meanwhile
 			return s.proposeRegistration(ctx, arrived, value, cmd)
 		}
-		if err := s.awaitTakeover(ctx, arrived, record, storageChanged); err != nil {
+		if displaced := registry.DisplacedStorage(record, cmd); displaced != nil {
+			err = s.awaitReturn(ctx, arrived, record, cmd, displaced)
+		} else {
+			err = s.awaitTakeover(ctx, arrived, record, storageChanged)
+		}
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -2,10 +2,12 @@ package heartbeat
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/metasrv/metasrv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // awaitTakeover waits until the node's previously registered process is gone. It returns
@@ -22,6 +24,49 @@ func (s *Session) awaitTakeover(ctx context.Context, arrived time.Time, record *
 		return errNodeIDTaken(record, otherStorage)
 	}
 	return err
+}
+
+// awaitReturn is awaitTakeover for a process that has lost its id in a takeover, and returns with
+// the data folder displaced. A datanode with an automatic id gets a temporary error, so that it
+// waits for its id, as it does with an empty folder.
+func (s *Session) awaitReturn(
+	ctx context.Context, arrived time.Time, record *storagepb.NodeRecord, cmd *storagepb.RegisterNode, displaced *storagepb.StorageRecord,
+) error {
+	id := metasrv.NodeID(record.GetPeer().GetId())
+	err := s.awaitTakeover(ctx, arrived, record, true)
+	if err == nil {
+		err = s.checkNoLastReplica(ctx, record)
+	}
+	if cmd.GetInfo().GetLabels()[metasrv.AutoIDLabel] != "true" {
+		return err
+	}
+	if errors.Is(err, metasrv.ErrNodeIDTaken) {
+		return metasrv.ErrNotReady.With("this process waits for its id: %v", err)
+	}
+	if err != nil || displaced.GetGeneration() < record.GetStorageGeneration() {
+		return err
+	}
+	// The id has gone back to an older folder, which must keep it during an ordinary restart.
+	node, err := s.cfg.Tracker.Node(s.cfg.Viewer.View(), id, time.Now())
+	if err == nil && node.State != metasrvpb.NodeState_NODE_STATE_DOWN {
+		return metasrv.ErrNotReady.With("this process waits for its id: node %d at %s is not down", id, record.GetPeer().GetAddr())
+	}
+	return err
+}
+
+// checkNoLastReplica returns ErrNodeIDTaken if the node's current data folder has the last complete
+// replica of a region. That region would be lost while another folder has the id.
+func (s *Session) checkNoLastReplica(ctx context.Context, record *storagepb.NodeRecord) error {
+	if s.cfg.LastCompleteReplica == nil {
+		return nil
+	}
+	id := metasrv.NodeID(record.GetPeer().GetId())
+	region, err := s.cfg.LastCompleteReplica(ctx, id)
+	if err != nil || region == 0 {
+		return err
+	}
+	return metasrv.ErrNodeIDTaken.With("another process has taken over as node %d, at %s, and has the last complete replica of region %s. "+
+		"Keep both data folders, and see: metactl status", id, record.GetPeer().GetAddr(), region)
 }
 
 // errNodeIDTaken returns the ErrNodeIDTaken for a process whose node id is in use by a running

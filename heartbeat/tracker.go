@@ -36,6 +36,7 @@ type Tracker struct {
 	registrar  *admission.Registrar
 	suspects   *nodehealth.Registry
 	openings   nodehealth.BlockedOpenings
+	refusals   admission.Refusals
 	stops      stopList
 	copyLimits requests.CopyLimitStore
 	keySamples requests.KeySamples

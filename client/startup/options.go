@@ -32,7 +32,7 @@ const (
 
 // AutoIDLabel is "true" for a datanode with a name and an automatic id. A platform may remove such
 // a node, because it gets another id on an empty folder.
-const AutoIDLabel = "auto-id"
+const AutoIDLabel = metasrv.AutoIDLabel
 
 // Options has the optional settings of a node.
 type Options struct {

@@ -184,6 +184,22 @@ func exampleProblems() map[string][]health.Problem {
 	all["FlagsDiffer"] = []health.Problem{health.FlagsDiffer(health.MemberFlags{
 		"m1": {"election-timeout": "300ms"}, "m2": {"election-timeout": "300ms"}, "m3": {"election-timeout": "30s"},
 	})}
+	all["NodesRefused"] = []health.Problem{health.NodesRefused([]health.RefusedNode{{ID: 7, Addr: "10.0.0.5:4001", Reason: "node 7 was removed"}})}
+	all["NodesDuplicated"] = []health.Problem{health.NodesDuplicated([]health.RefusedNode{
+		{ID: 7, Addr: "10.0.0.5", Reason: "datanode 7 at 10.0.0.4:4001 has the same name or credential, and is not down"},
+	})}
+	for _, t := range []health.Takeover{
+		{First: health.Contender{Runs: true, LastReplica: 1024 << 32}, Second: health.Contender{Runs: true}},
+		{First: health.Contender{LastReplica: 1024 << 32}, Second: health.Contender{Runs: true}},
+		{First: health.Contender{LastReplica: 1024 << 32}},
+		{First: health.Contender{LastReplica: 1024 << 32}, Second: health.Contender{LastReplica: 1025 << 32}},
+		{First: health.Contender{Runs: true}, Second: health.Contender{Runs: true}},
+	} {
+		t.Node = 7
+		t.First.Addr = "10.0.0.4:4001"
+		t.Second.Addr = "10.0.0.5:4001"
+		all["NodeTakenOver"] = append(all["NodeTakenOver"], health.NodeTakenOver(t))
+	}
 	all["PeerIdentityUnchecked"] = []health.Problem{health.PeerIdentityUnchecked([]string{"m1"})}
 	tlsErrors := []string{"the certificate is valid for m2.example, not 10.0.0.2", "needs TLS", "expired", "unknown authority", "may not be allowed"}
 	for fault, cause := range tlsErrors {

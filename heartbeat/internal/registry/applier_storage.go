@@ -11,6 +11,8 @@ import (
 const (
 	// storageHistoryMinVersion is the command version that introduced NodeRecord.earlier_storages.
 	storageHistoryMinVersion = 3
+	// storageAddrMinVersion is the command version that introduced StorageRecord.addr.
+	storageAddrMinVersion = 6
 	// maxEarlierStorages is the number of previous data folders that a node record remembers. The
 	// least recently used one is evicted first.
 	maxEarlierStorages = 16
@@ -33,6 +35,9 @@ func updateStorageGeneration(next, record *storagepb.NodeRecord, version uint32)
 		next.StorageGeneration++
 	default:
 		next.StorageGeneration, next.EarlierStorages = nextStorageGeneration(record, oldUUID, newUUID)
+		if addr := record.Peer.GetAddr(); version >= storageAddrMinVersion && addr != next.Peer.GetAddr() {
+			next.EarlierStorages[len(next.EarlierStorages)-1].Addr = addr
+		}
 	}
 }
 
@@ -126,4 +131,21 @@ func EarlierStorage(record *storagepb.NodeRecord, generation uint64) string {
 func HasStorageChanged(record *storagepb.NodeRecord, cmd *storagepb.RegisterNode) bool {
 	known := LastStorageUUID(record)
 	return known != "" && known != cmd.GetInfo().GetStorageUuid()
+}
+
+// DisplacedStorage returns the earlier data folder with which the process of cmd returns, after a
+// process at another address has taken the id over. It returns nil for any other process, such as a
+// node that restarts at its address after its volume was mounted again.
+func DisplacedStorage(record *storagepb.NodeRecord, cmd *storagepb.RegisterNode) *storagepb.StorageRecord {
+	uuid := cmd.GetInfo().GetStorageUuid()
+	isShared := cmd.GetInfo().GetSharedStoreId() != 0 || record.GetInfo().GetSharedStoreId() != 0
+	if uuid == "" || isShared || cmd.GetPeer().GetAddr() == record.GetPeer().GetAddr() {
+		return nil
+	}
+	for _, s := range record.GetEarlierStorages() {
+		if s.Uuid == uuid {
+			return s
+		}
+	}
+	return nil
 }

@@ -19,14 +19,14 @@ var (
 	// problemDetectors and noticeDetectors run on the metasrv leader.
 	problemDetectors = []detector{
 		reportedProblems, membershipProblems,
-		sharedAddressProblems, servingProblems, damageProblems, blockedProblems, schemaProblems, deletionProblems,
+		takeoverProblems, sharedAddressProblems, servingProblems, damageProblems, blockedProblems, schemaProblems, deletionProblems,
 		foreignNodeProblems, protocolProblems, paceProblems, violationProblems,
 		failoverProblems, quotaProblems,
 	}
 	noticeDetectors = []detector{
 		backupNotices, restoreNotices, limitNotices, purgeNotices, riskNotices,
 		nodeTLSNotices, rollbackNotices, servingNotices, zoneNotices, misspeltZoneNotices,
-		blockedNotices, copyNotices, dataVersionNotices, refusedSenderNotices,
+		blockedNotices, copyNotices, dataVersionNotices, refusedSenderNotices, refusalNotices,
 		flapNotices, loadNotices, schedulerNotices, tableChangeNotices,
 		linkNotices, membershipNotices, flagNotices, securityNotices, retentionNotices, expiryNotices,
 	}

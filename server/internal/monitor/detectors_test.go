@@ -96,6 +96,9 @@ var clusterFaults = []fault{
 			m.Record.GrpcAddr = "127.0.0.1:3002"
 		}
 	}},
+	{"node_taken_over", func(s *snapshot) {
+		s.takeovers = []health.Takeover{{Node: 1, First: health.Contender{LastReplica: someRegion}}}
+	}},
 	{"shared_node_address", func(s *snapshot) { s.sharedAddr, s.nodesAtAddr = "10.0.0.4:4001", []metasrv.NodeID{1, 2} }},
 	{"failing_requests", func(s *snapshot) { s.failingRegions = map[metasrv.RegionID]nodehealth.FailingRegion{someRegion: {}} }},
 	{"damaged_last_copy", func(s *snapshot) { s.damagedLastCopies = []heartbeat.DamagedReplica{{Node: 1}} }},
@@ -141,6 +144,7 @@ var clusterFaults = []fault{
 	{"other_incarnation", func(s *snapshot) {
 		s.refusedSenders = map[metasrv.NodeID][]*metasrvpb.IncarnationStamp{1: {{Incarnation: 9}}}
 	}},
+	{"duplicate_node refused_node", func(s *snapshot) { s.refusals = []heartbeat.Refusal{{Node: 3}, {Node: 2, IsDuplicate: true}} }},
 	{"flapping_link", func(s *snapshot) { s.verdict.FlappingLinks = []nodehealth.Link{{To: 2}} }},
 	{"implausible_stats", func(s *snapshot) { s.nodes[1].Implausible = "too many writes" }},
 	{"lease_too_short", func(s *snapshot) { s.pace.LeaderChangeTime = time.Minute }},

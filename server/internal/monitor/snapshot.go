@@ -92,6 +92,10 @@ type snapshot struct {
 	refusedSenders   map[metasrv.NodeID][]*metasrvpb.IncarnationStamp
 	copies           map[metasrv.NodeID]*nodehealth.Copies
 
+	// readRefusals adds these fields.
+	refusals  []heartbeat.Refusal
+	takeovers []health.Takeover
+
 	// readReplicas adds these fields.
 	damaged, damagedLastCopies, stranded []heartbeat.DamagedReplica
 	differences                          []observed.Difference
@@ -156,6 +160,7 @@ func (m *Monitor) readCluster(ctx context.Context, s *snapshot, t *member.Term) 
 	if t != nil {
 		m.readTerm(ctx, s, t)
 		m.readNodes(s, t)
+		readRefusals(ctx, s, t)
 		readReplicas(s, t.Tracker)
 	}
 }

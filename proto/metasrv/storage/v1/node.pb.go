@@ -308,7 +308,10 @@ type StorageRecord struct {
 	// generation when it comes back.
 	Uuid string `protobuf:"bytes,1,opt,name=uuid,proto3" json:"uuid,omitempty"`
 	// NodeRecord.storage_generation while the node had this storage.
-	Generation    uint64 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`
+	Generation uint64 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`
+	// The address of the storage's last process, if a process at another address has replaced it.
+	// Recorded from cluster version 6 on.
+	Addr          string `protobuf:"bytes,40,opt,name=addr,proto3" json:"addr,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -355,6 +358,13 @@ func (x *StorageRecord) GetGeneration() uint64 {
 		return x.Generation
 	}
 	return 0
+}
+
+func (x *StorageRecord) GetAddr() string {
+	if x != nil {
+		return x.Addr
+	}
+	return ""
 }
 
 // RegisterNode registers a process as a node.
@@ -1154,12 +1164,13 @@ const file_metasrv_storage_v1_node_proto_rawDesc = "" +
 	"\taddresses\x18\x01 \x03(\v2$.metasrv.storage.v1.ConfirmedAddressR\taddresses\"Z\n" +
 	"\x10ConfirmedAddress\x12$\n" +
 	"\x04peer\x18\x01 \x01(\v2\x10.metasrv.v1.PeerR\x04peer\x12 \n" +
-	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"C\n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"W\n" +
 	"\rStorageRecord\x12\x12\n" +
 	"\x04uuid\x18\x01 \x01(\tR\x04uuid\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x02 \x01(\x04R\n" +
-	"generation\"\xf0\x01\n" +
+	"generation\x12\x12\n" +
+	"\x04addr\x18( \x01(\tR\x04addr\"\xf0\x01\n" +
 	"\fRegisterNode\x12$\n" +
 	"\x04peer\x18\x01 \x01(\v2\x10.metasrv.v1.PeerR\x04peer\x12(\n" +
 	"\x04info\x18\x02 \x01(\v2\x14.metasrv.v1.NodeInfoR\x04info\x12\x16\n" +

@@ -93,7 +93,7 @@ func (s *Service) Heartbeat(stream grpc.BidiStreamingServer[metasrvpb.HeartbeatR
 	inbox := newHeartbeatInbox()
 	session := heartbeat.NewSession(heartbeat.SessionConfig{
 		Tracker: t.Tracker, Proposer: s.member, Viewer: s.member, Barrier: s.member, Dispatcher: t.Dispatcher, Logger: s.member.Log(),
-		Turns: s.slots, Newer: inbox.hasRequest,
+		Turns: s.slots, Newer: inbox.hasRequest, LastCompleteReplica: s.lastCompleteReplica,
 	})
 	defer session.Close()
 	n := nodeStream{Service: s, term: t, session: session, stream: stream}

@@ -2,7 +2,11 @@ package nodes
 
 import (
 	"context"
+	"fmt"
+	"net"
 	"time"
+
+	"google.golang.org/grpc/peer"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
@@ -34,10 +38,40 @@ func (s *Service) AssignNodeId(ctx context.Context, req *metasrvpb.AssignNodeIdR
 	}
 	node, err := t.Tracker.Node(view, id, time.Now())
 	if err == nil && node.Role == metasrvpb.NodeRole_NODE_ROLE_DATANODE && node.State != metasrvpb.NodeState_NODE_STATE_DOWN {
-		return nil, metasrv.ErrNodeIDTaken.With("datanode %d at %s has the same name or credential, and is not down. "+
-			"If this process replaces it, wait. Otherwise give each process a name of its own", id, node.Record.GetPeer().GetAddr())
+		reason := fmt.Sprintf("datanode %d at %s has the same name or credential, and is not down", id, node.Record.GetPeer().GetAddr())
+		t.Tracker.RecordRefusal(heartbeat.Refusal{Node: id, Addr: callerHost(ctx), Reason: reason, Waits: true, IsDuplicate: true}, time.Now())
+		return nil, metasrv.ErrNodeIDTaken.With("%s. If this process replaces it, wait. Otherwise give each process a name of its own", reason)
 	}
 	return &metasrvpb.AssignNodeIdResponse{Header: member.NewResponseHeader(view), NodeId: uint64(id)}, nil
+}
+
+// callerHost returns the IP address from which a call came, or "".
+func callerHost(ctx context.Context) string {
+	caller, known := peer.FromContext(ctx)
+	if !known {
+		return ""
+	}
+	host, _, _ := net.SplitHostPort(caller.Addr.String()) // a call in this process has no host
+	return host
+}
+
+// lastCompleteReplica implements heartbeat.SessionConfig.LastCompleteReplica.
+func (s *Service) lastCompleteReplica(ctx context.Context, id metasrv.NodeID) (metasrv.RegionID, error) {
+	t := s.member.Term()
+	if t == nil {
+		return 0, s.member.NotLeaderError()
+	}
+	_, leave, err := s.member.BeginLeaderScan(ctx, nil)
+	if err != nil {
+		return 0, err
+	}
+	defer leave()
+	index, err := t.Placed.Index(ctx)
+	if err != nil {
+		return 0, err
+	}
+	current, _ := heartbeat.Registration(index.View, id)
+	return index.LastCompleteReplica(ctx, id, current.StorageGeneration)
 }
 
 func (s *Service) findOrReserveID(ctx context.Context, req *metasrvpb.AssignNodeIdRequest) (metasrv.NodeID, error) {
