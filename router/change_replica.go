@@ -75,7 +75,7 @@ func (r regionChange) recreate(cmd *storagepb.AddReplica) error {
 	}
 	watermark.Clear(r.region)
 	r.region.EpochStarts = nil
-	r.route.Replicas = replicas
+	pinReplicationFactor(r.tx, r.route, replicas)
 	r.region.LeaderEpoch++
 	r.region.LeaderReplicaId, r.region.RecoveredEpoch, r.region.Demoting = r.result.ReplicaId, r.region.LeaderEpoch, true
 	return nil
@@ -116,9 +116,7 @@ func (r regionChange) hasAllRows(replica *storagepb.ReplicaRecord) bool {
 // is set. An unset factor is derived from the replica counts, so call this before adding or
 // removing a replica.
 func (r regionChange) pinReplicaCount() {
-	if r.route.Replicas == 0 {
-		r.route.Replicas = uint32(len(r.region.Replicas))
-	}
+	pinReplicationFactor(r.tx, r.route, uint32(len(r.region.Replicas)))
 }
 
 // SetReplicas sets a table's replication factor within tx, and returns the previous value. It
@@ -135,8 +133,9 @@ func SetReplicas(tx state.Tx, id metasrv.TableID, replicas uint32) (before uint3
 		return 0, UnsupportedOnSharedStorage("further replicas")
 	}
 	before = ReplicationFactor(record.Route)
-	if before != replicas || record.Route.Replicas == 0 {
+	if before != replicas || record.Route.Replicas == 0 || record.Route.ReplicasIsFallback {
 		record.Route.Replicas = replicas
+		record.Route.ReplicasIsFallback = false
 		fitReplicasAndMinInSync(record.Route)
 		putRoute(tx, record.Route)
 	}

@@ -163,7 +163,7 @@ func (r *tableRestore) assignLeaders() (changed bool) {
 		watermark.Raise(region, watermark.Of(next))
 		compared = append(compared, &storagepb.RegionRecord{RegionId: next.RegionId, ConfVersion: next.ConfVersion})
 		if len(region.Replicas) < int(factor) {
-			r.Route.Replicas = factor // repair ignores a factor that is only implied
+			pinReplicationFactor(r.tx, r.Route, factor) // repair ignores a factor that is only implied
 		}
 		r.countDifferences(backup, region)
 		changed = true

@@ -22,6 +22,7 @@ func TestSuggestedCommandsKeepNames(t *testing.T) {
 			health.ExclusionLeftBehind(table, table),
 			health.MinInSyncNotApplied(1, 2, table, "too few replicas"),
 			health.NoSpareReplica(1, 2, table),
+			health.TablesShortOfReplicas(1, []metasrv.TableName{table}, 2),
 		}) {
 			var line string
 			for _, step := range p.Steps {

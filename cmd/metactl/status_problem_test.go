@@ -184,6 +184,7 @@ func exampleProblems() map[string][]health.Problem {
 	all["FlagsDiffer"] = []health.Problem{health.FlagsDiffer(health.MemberFlags{
 		"m1": {"election-timeout": "300ms"}, "m2": {"election-timeout": "300ms"}, "m3": {"election-timeout": "30s"},
 	})}
+	all["TablesShortOfReplicas"] = []health.Problem{health.TablesShortOfReplicas(2, []metasrv.TableName{former, current}, 2)}
 	all["NodesRefused"] = []health.Problem{health.NodesRefused([]health.RefusedNode{{ID: 7, Addr: "10.0.0.5:4001", Reason: "node 7 was removed"}})}
 	all["NodesDuplicated"] = []health.Problem{health.NodesDuplicated([]health.RefusedNode{
 		{ID: 7, Addr: "10.0.0.5", Reason: "datanode 7 at 10.0.0.4:4001 has the same name or credential, and is not down"},

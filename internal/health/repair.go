@@ -75,3 +75,17 @@ func NoSpareReplica(tables uint64, minimum uint32, first metasrv.TableName) Prob
 		run("Add replicas", fmt.Sprintf("metactl table set-replicas %s %d", shell.Arg(first.String()), minimum+1)).
 		inspect("Or accept writes with fewer copies", fmt.Sprintf("metactl config set min-in-sync-replicas %d", min(2, minimum-1)))
 }
+
+// TablesShortOfReplicas describes tables that got fewer replicas than usual, and could have more
+// now. names has the first of them, and usual is the number for the first table.
+func TablesShortOfReplicas(tables uint64, names []metasrv.TableName, usual uint32) Problem {
+	var texts []string
+	for _, name := range names {
+		texts = append(texts, name.String())
+	}
+	setReplicas := "metactl table set-replicas " + shell.Arg(texts[0])
+	return rowOf("few_replicas").problem("%s got fewer replicas than usual for lack of datanodes, and can have more now", nameAll("table", texts, tables)).
+		suchAs(subjects(subjectTable, texts)...).
+		run("Add replicas, table by table", fmt.Sprint(setReplicas, " ", usual)).
+		inspect("Or confirm the current number", fmt.Sprint(setReplicas, " ", usual-1))
+}

@@ -33,14 +33,15 @@ type Risks struct {
 	// DiskFails is true if Node runs, but its disk refuses writes.
 	DiskFails bool
 	MinInSync MinInSyncRisks
+	Short     ShortTables
 }
 
 func hasFailingDisk(n heartbeat.NodeStatus) bool {
 	return n.State != metasrvpb.NodeState_NODE_STATE_DOWN && n.Stat.GetUnlistedReplicas() > 0
 }
 
-// Risks finds single-zone regions and blocked table drops. nodes must list all registered nodes. In
-// a multi-zone cluster, Risks reads all routes.
+// Risks finds single-zone regions, short tables and blocked table drops. nodes must list all
+// registered nodes. In a multi-zone cluster, Risks reads all routes.
 func (x *Index) Risks(ctx context.Context, nodes []heartbeat.NodeStatus) (r Risks, err error) {
 	zones, down, open := map[uint64]string{}, map[uint64]bool{}, []heartbeat.NodeStatus{}
 	for _, n := range nodes {
@@ -52,6 +53,9 @@ func (x *Index) Risks(ctx context.Context, nodes []heartbeat.NodeStatus) (r Risk
 		}
 	}
 	if r.MinInSync, err = x.minInSyncRisks(); err != nil {
+		return r, err
+	}
+	if r.Short, err = x.shortTables(ctx, nodes, r.MinInSync.Default); err != nil {
 		return r, err
 	}
 	err = r.addBlockedDrops(x.View, down)
@@ -93,7 +97,7 @@ func firstAllowedNodeByZone(nodes []heartbeat.NodeStatus, required metasrvpb.Abi
 	for _, n := range nodes {
 		labels := n.Record.GetInfo().GetLabels()
 		_, found := first[labels["zone"]]
-		if !found && required.MissingIn(n.Record.GetInfo()) == 0 && !slices.ContainsFunc(rules, func(r placement.Rule) bool { return !r.Leaders && !r.MatchesLabels(labels) }) {
+		if !found && isEligible(n.Record.GetInfo(), required, rules) {
 			first[labels["zone"]] = n.ID
 		}
 	}

@@ -40,6 +40,8 @@ type routeSummary struct {
 	minIsExplicit       bool
 	// shared is true if the table is in a shared store.
 	shared bool
+	// isShort is true if the table has fewer replicas than usual, and nobody has asked for that.
+	isShort bool
 }
 
 // nodeHash is a 16-bit hash of a node id. Collisions only cause false positives in searches.
@@ -91,6 +93,7 @@ func (x *routeSummaries) add(route router.StoredRoute) error {
 	s.settled = s.settled && s.regions > 0 && minReplicas >= factor
 	s.replicas, s.minInSync, s.minIsExplicit = uint8(factor), uint8(minimum.Replicas), minimum.Explicit
 	s.shared = required&metasrvpb.AbilitiesOf(metasrvpb.Ability_ABILITY_SHARED_STORAGE) != 0
+	s.isShort = uint32(factor) < router.UsualReplicas(minimum.Replicas) && (route.ReplicationFactor() == 0 || route.HasFallbackReplicas())
 	x.tables.Load(route.Table, s) // like Set, but faster for ascending ids
 	return err
 }

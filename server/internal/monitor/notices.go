@@ -188,6 +188,9 @@ func riskNotices(s *snapshot) (notices []health.Problem) {
 	if m := r.MinInSync; m.Tight > 0 {
 		notices = append(notices, health.NoSpareReplica(m.Tight, m.Default, m.TightTable))
 	}
+	if r.Short.Count > 0 {
+		notices = append(notices, health.TablesShortOfReplicas(r.Short.Count, r.Short.Names, r.Short.Replicas))
+	}
 	if r.DiskFails {
 		notices = append(notices, health.TableDropsAwaitDisk(r.Undropped, r.Node))
 	} else if r.Undropped > 0 {

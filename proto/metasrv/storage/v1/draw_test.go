@@ -70,7 +70,8 @@ func drawRoute(t *rapid.T) *storagepb.RouteRecord {
 		UncleanFailover: rapid.Bool().Draw(t, "unclean"), Storage: metasrvpb.StorageKind(rapid.Int32Range(-1, 3).Draw(t, "storage")),
 		NextRegionNumber:  uint32(number.Draw(t, "next region")),
 		MinInSyncReplicas: uint32(number.Draw(t, "minimum")), MinInSyncIsExplicit: rapid.Bool().Draw(t, "explicit"), SharedStoreId: number.Draw(t, "store"),
-		RequiredAbilities: rapid.SliceOfN(rapid.SampledFrom([]metasrvpb.Ability{-1, 0, 1, 5, 300}), 0, 3).Draw(t, "abilities"),
+		ReplicasIsFallback: rapid.Bool().Draw(t, "fallback"),
+		RequiredAbilities:  rapid.SliceOfN(rapid.SampledFrom([]metasrvpb.Ability{-1, 0, 1, 5, 300}), 0, 3).Draw(t, "abilities"),
 	}
 	for range rapid.IntRange(0, 5).Draw(t, "regions") {
 		region := &storagepb.RegionRecord{

@@ -161,8 +161,11 @@ type RouteRecord struct {
 	MinInSyncIsExplicit bool   `protobuf:"varint,12,opt,name=min_in_sync_is_explicit,json=minInSyncIsExplicit,proto3" json:"min_in_sync_is_explicit,omitempty"`
 	// For STORAGE_KIND_SHARED: a copy of TableRecord.shared_store_id. Since cluster version 5.
 	SharedStoreId uint64 `protobuf:"varint,13,opt,name=shared_store_id,json=sharedStoreId,proto3" json:"shared_store_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Nobody has asked for the number in replicas. It is what the table got at its creation, and was
+	// fewer than usual. Since cluster version 6.
+	ReplicasIsFallback bool `protobuf:"varint,15,opt,name=replicas_is_fallback,json=replicasIsFallback,proto3" json:"replicas_is_fallback,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *RouteRecord) Reset() {
@@ -270,6 +273,13 @@ func (x *RouteRecord) GetSharedStoreId() uint64 {
 		return x.SharedStoreId
 	}
 	return 0
+}
+
+func (x *RouteRecord) GetReplicasIsFallback() bool {
+	if x != nil {
+		return x.ReplicasIsFallback
+	}
+	return false
 }
 
 // RegionRecord is a region with its replicas.
@@ -2580,7 +2590,7 @@ var File_metasrv_storage_v1_router_proto protoreflect.FileDescriptor
 
 const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\n" +
-	"\x1fmetasrv/storage/v1/router.proto\x12\x12metasrv.storage.v1\x1a metasrv/storage/v1/catalog.proto\x1a\x1emetasrv/storage/v1/entry.proto\x1a\x15metasrv/v1/fork.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x16metasrv/v1/table.proto\"\x84\x04\n" +
+	"\x1fmetasrv/storage/v1/router.proto\x12\x12metasrv.storage.v1\x1a metasrv/storage/v1/catalog.proto\x1a\x1emetasrv/storage/v1/entry.proto\x1a\x15metasrv/v1/fork.proto\x1a\x18metasrv/v1/lineage.proto\x1a\x16metasrv/v1/table.proto\"\xb6\x04\n" +
 	"\vRouteRecord\x12\x19\n" +
 	"\btable_id\x18\x01 \x01(\x04R\atableId\x12#\n" +
 	"\rroute_version\x18\x02 \x01(\x04R\frouteVersion\x12:\n" +
@@ -2593,7 +2603,8 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	" \x01(\rR\x10nextRegionNumber\x12/\n" +
 	"\x14min_in_sync_replicas\x18\v \x01(\rR\x11minInSyncReplicas\x124\n" +
 	"\x17min_in_sync_is_explicit\x18\f \x01(\bR\x13minInSyncIsExplicit\x12&\n" +
-	"\x0fshared_store_id\x18\r \x01(\x04R\rsharedStoreId\"\xcb\x04\n" +
+	"\x0fshared_store_id\x18\r \x01(\x04R\rsharedStoreId\x120\n" +
+	"\x14replicas_is_fallback\x18\x0f \x01(\bR\x12replicasIsFallback\"\xcb\x04\n" +
 	"\fRegionRecord\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12)\n" +
 	"\x10partition_number\x18\x02 \x01(\rR\x0fpartitionNumber\x123\n" +

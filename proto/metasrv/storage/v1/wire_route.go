@@ -27,6 +27,7 @@ func (m *RouteRecord) WireSize() (int, bool) {
 	s.Varint(uint64(m.MinInSyncReplicas))
 	s.Add(wire.SizeBool(m.MinInSyncIsExplicit))
 	s.Varint(m.SharedStoreId)
+	s.Add(wire.SizeBool(m.ReplicasIsFallback))
 	return s.Size()
 }
 
@@ -87,7 +88,8 @@ func (m *RouteRecord) AppendWire(b []byte) []byte {
 	b = wire.AppendVarint(b, 10, uint64(m.NextRegionNumber))
 	b = wire.AppendVarint(b, 11, uint64(m.MinInSyncReplicas))
 	b = wire.AppendBool(b, 12, m.MinInSyncIsExplicit)
-	return wire.AppendVarint(b, 13, m.SharedStoreId)
+	b = wire.AppendVarint(b, 13, m.SharedStoreId)
+	return wire.AppendBool(b, 15, m.ReplicasIsFallback)
 }
 
 func (m *RegionRecord) appendWire(b []byte) []byte {
@@ -143,6 +145,7 @@ func (m *RouteRecord) DecodeWire(b []byte) bool {
 	m.MinInSyncReplicas = uint32(r.Varint(11))
 	m.MinInSyncIsExplicit = r.Bool(12)
 	m.SharedStoreId = r.Varint(13)
+	m.ReplicasIsFallback = r.Bool(15)
 	return r.Done()
 }
 
