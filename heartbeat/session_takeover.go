@@ -32,26 +32,34 @@ func (s *Session) awaitTakeover(ctx context.Context, arrived time.Time, record *
 func (s *Session) awaitReturn(
 	ctx context.Context, arrived time.Time, record *storagepb.NodeRecord, cmd *storagepb.RegisterNode, displaced *storagepb.StorageRecord,
 ) error {
-	id := metasrv.NodeID(record.GetPeer().GetId())
+	waits := cmd.GetInfo().GetLabels()[metasrv.AutoIDLabel] == "true"
 	err := s.awaitTakeover(ctx, arrived, record, true)
+	if err == nil && waits {
+		err = s.checkHasEnded(record, displaced)
+	}
 	if err == nil {
 		err = s.checkNoLastReplica(ctx, record)
 	}
-	if cmd.GetInfo().GetLabels()[metasrv.AutoIDLabel] != "true" {
-		return err
-	}
-	if errors.Is(err, metasrv.ErrNodeIDTaken) {
+	if waits && errors.Is(err, metasrv.ErrNodeIDTaken) {
 		return metasrv.ErrNotReady.With("this process waits for its id: %v", err)
 	}
-	if err != nil || displaced.GetGeneration() < record.GetStorageGeneration() {
+	return err
+}
+
+// checkHasEnded returns ErrNodeIDTaken while the registered process may only be reconnecting. A
+// waiting process retries all the time, so it would use each broken stream and each new term. If
+// the id has gone back to an older folder than displaced, that folder keeps it during a restart.
+func (s *Session) checkHasEnded(record *storagepb.NodeRecord, displaced *storagepb.StorageRecord) error {
+	now := time.Now()
+	node, err := s.cfg.Tracker.Node(s.cfg.Viewer.View(), metasrv.NodeID(record.GetPeer().GetId()), now)
+	if err != nil || node.State == metasrvpb.NodeState_NODE_STATE_DOWN {
 		return err
 	}
-	// The id has gone back to an older folder, which must keep it during an ordinary restart.
-	node, err := s.cfg.Tracker.Node(s.cfg.Viewer.View(), id, time.Now())
-	if err == nil && node.State != metasrvpb.NodeState_NODE_STATE_DOWN {
-		return metasrv.ErrNotReady.With("this process waits for its id: node %d at %s is not down", id, record.GetPeer().GetAddr())
+	hasEnded := node.Heard && (!node.StoppingSince.IsZero() || !node.Connected && s.cfg.Tracker.HasFailed(node.ID, now))
+	if hasEnded && displaced.GetGeneration() < record.GetStorageGeneration() {
+		return nil
 	}
-	return err
+	return metasrv.ErrNodeIDTaken.With("node %d at %s is not down", node.ID, record.GetPeer().GetAddr())
 }
 
 // checkNoLastReplica returns ErrNodeIDTaken if the node's current data folder has the last complete

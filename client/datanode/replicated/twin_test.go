@@ -109,7 +109,10 @@ func TestFirstProcessGetsItsIDBack(t *testing.T) {
 		c.newTerm()
 		c.wantFinding("node_taken_over", "Stop the process at 10.0.0.2:1 for good, and start the process at 10.0.0.1:1")
 		c.startAndSettle(c.first)
+		c.net.Refuse(c.second.ip, memberHost) // the first process finds the new leader sooner
 		c.newTerm()
+		c.net.Accept(c.second.ip, memberHost)
+		time.Sleep(15 * time.Second)
 		c.wantRegistered(c.second)
 		c.wantFinding("node_taken_over", "10.0.0.1:1 waits for the id", "Stop the process at 10.0.0.2:1 for good. Then")
 
