@@ -30,19 +30,17 @@ type setting struct{ Name, Value, Meaning string }
 // ClusterSettings returns the settings of "metactl config set".
 func (s settingsPage) ClusterSettings() []setting {
 	c := s.Config.Data.GetConfig()
-	lease, zoneFailover := exactDuration(c.GetLeaseMs()), "off"
+	lease := exactDuration(c.GetLeaseMs())
 	if c.GetExtendedLeaseMs() > 0 {
 		lease += ", extended to " + exactDuration(c.GetExtendedLeaseMs())
-	}
-	if c.GetZoneFailover() {
-		zoneFailover = "on"
 	}
 	return []setting{
 		{"lease", lease, "How long a datanode may serve its regions after a heartbeat. A failover waits for the lease."},
 		{"max-failed-percent", formatCount(c.GetMaxFailedPercent()), "Failover halts if a higher percentage of the datanodes is silent."},
-		{"zone-failover", zoneFailover, "Whether a lost zone fails over, however large it is."},
+		{"zone-failover", onOff(c.GetZoneFailover()), "Whether a lost zone fails over, however large it is."},
 		{"repair-after", formatOr(c.GetRepairAfterMs(), exactDuration, "never"), "How long a datanode may be silent before its replicas are rebuilt."},
 		{"min-in-sync-replicas", formatCount(max(1, c.GetMinInSyncReplicas())), "In-sync replicas that a write needs, unless its table has a minimum."},
+		{"eligible-leader-replicas", onOff(c.GetEligibleLeaderReplicas()), "Whether the last replicas to leave a region below its minimum can be elected."},
 		{"drop-retention", formatOr(c.GetDropRetentionMs(), exactDuration, "none"), "How long a dropped table can be brought back."},
 		{"state-quota", formatOr(c.GetStateQuotaBytes(), humanize.IBytes, "none"), "Size of the state at which new keys and tables are refused."},
 	}
@@ -89,4 +87,11 @@ func formatOr[N uint32 | uint64](n N, format func(N) string, zero string) string
 func exactDuration(ms uint64) string {
 	text := (time.Duration(ms) * time.Millisecond).String()
 	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(text)
+}
+
+func onOff(on bool) string {
+	if on {
+		return "on"
+	}
+	return "off"
 }

@@ -23,8 +23,12 @@ func (c *Config) sharedFlags(backups *backup.Schedule) map[string]string {
 		"load-window":           cmp.Or(c.LoadWindow, load.Window*time.Second).String(),
 		"initial-cluster-state": choose(c.InitialClusterState == raftfsm.ClusterAuto, "auto", "not auto"),
 		"audit-log":             choose(c.AuditLog != "", "on", "off"),
+		"expected-members":      strconv.Itoa(c.Autopilot.ExpectedMembers),
 		"platform-url":          "off",
 		"backup-to":             "off",
+	}
+	if c.Autopilot.ExpectedMembers != 0 {
+		flags["dead-member-timeout"] = c.Autopilot.DeadMemberTimeout.String()
 	}
 	if platform, err := url.Parse(c.PlatformURL); err == nil && c.PlatformURL != "" {
 		flags["platform-url"] = platform.Scheme + "://" + platform.Host // the rest may have a secret

@@ -77,6 +77,7 @@ func newServer(cfg Config) (*Server, error) {
 		Authorizer: s.authorizer, Conns: s.conns, Backups: backups, Certificates: certificates, Settings: s.securitySettings,
 		CheckForwarding: s.leader.CheckConn, MemoryLimit: heap.UsableBytes, AdmitsMembers: cfg.InitialClusterState == raftfsm.ClusterAuto,
 		RebuildsAtStart: cfg.RestoreFrom == restoreFromDatanodes && !cfg.runsInChart(), SharedFlags: cfg.sharedFlags(backups),
+		ExpectedMembers: cfg.Autopilot.ExpectedMembers,
 	})
 	s.duties = &duties.LeaderLoopRunner{
 		Member: m, Authorizer: s.authorizer, Checks: s.monitor, Flags: cfg.schedulerFlags(), Loads: s.loads, Backups: backups, Platform: platform,

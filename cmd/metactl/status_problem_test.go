@@ -36,6 +36,11 @@ func exampleProblems() map[string][]health.Problem {
 			health.DatanodesOfOtherCluster(1, []health.ForeignNode{{Cluster: 2, ID: 1, Addr: "d1:4001"}, {Cluster: 3, ID: 1}}, true),
 			health.DatanodesOfOtherCluster(1, slices.Repeat([]health.ForeignNode{{Cluster: 2, ID: 1, Addr: "d1:4001"}}, 1000), false),
 		},
+		"VotersUnexpected": {health.VotersUnexpected(4, 3), health.VotersUnexpected(3, 5)},
+		"StopsReserved": {
+			health.StopsReserved([]*metasrvpb.StopReservation{{NodeId: 3, Holder: "upgrade-42", RemainingMs: 540_000}, {NodeId: 4, Holder: "upgrade-42"}}),
+			health.StopsReserved([]*metasrvpb.StopReservation{{MemberId: "m2", Holder: "upgrade-42", RemainingMs: 540_000}}),
+		},
 		"ReplicasDamaged": {
 			health.ReplicasDamaged([]health.Damage{{Node: 1, Region: 1024 << 32, Cause: "wrong checksum"}}, true),
 			health.ReplicasDamaged(slices.Repeat([]health.Damage{{Node: 1, Region: 1024 << 32, Cause: "wrong checksum"}}, 1000), false),
@@ -332,7 +337,7 @@ func TestEachProblemHasARemedy(t *testing.T) {
 		"BackupOverdue", "CAExpires", "FailoverPaused", "HeartbeatsSlowedDown", "LeaderBehind", "LeaderUnreachable", "LeaseTooShortForLeaderChange",
 		"MemberListUnavailable", "MemberStarting", "NoLeader", "Quarantined", "RestoredTokensUnconfirmed", "SchedulerPaused", "StatesDiverged",
 		"StatsUnavailable", "TLSPreventsElection", "TablesOrphaned", "ZoneLossStopsFailover", "DatanodesOfOtherCluster", "PurgesBlocked", "StoreNotListed",
-		"ElectionPending", "Rehearsal",
+		"ElectionPending", "Rehearsal", "VotersUnexpected",
 	}
 	examples := exampleProblems()
 	for _, name := range kindsOfProblems(t) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/internal/memberid"
+	"github.com/metasrv/metasrv/internal/plural"
 	"github.com/metasrv/metasrv/internal/shell"
 )
 
@@ -111,6 +112,17 @@ func NonVoterNotPromoted(id string) Problem {
 	return rowOf(KindNonVoter).problem("member %s doesn't vote, so it can't stand in for a voter that fails", id).
 		ofMember(id).
 		run("Let it vote", "metactl member promote "+shell.Arg(id))
+}
+
+// VotersUnexpected describes a cluster whose number of voters differs from --expected-members.
+func VotersUnexpected(voters, expected int) Problem {
+	p := rowOf("unexpected_member_count").problem("the cluster has %s, but --expected-members is %d", plural.Count(voters, "voter"), expected)
+	if voters > expected {
+		p = p.advise("A voter that falls silent is removed for good. During a replacement, stop the old machine")
+	} else {
+		p = p.run("Start the missing members, each on its machine", cmdStartMember)
+	}
+	return p.run("To keep this number, change expected-members on each member, and restart one at a time", cmdRestartMember)
 }
 
 // MemberWithoutLeader describes a reachable member that sees no leader, although the cluster has

@@ -28,7 +28,7 @@ var (
 		nodeTLSNotices, rollbackNotices, servingNotices, zoneNotices, misspeltZoneNotices,
 		blockedNotices, copyNotices, dataVersionNotices, refusedSenderNotices, refusalNotices,
 		flapNotices, loadNotices, schedulerNotices, tableChangeNotices,
-		linkNotices, membershipNotices, flagNotices, securityNotices, retentionNotices, expiryNotices,
+		linkNotices, membershipNotices, stopNotices, flagNotices, securityNotices, retentionNotices, expiryNotices,
 	}
 )
 

@@ -158,6 +158,10 @@ var clusterFaults = []fault{
 	{"scheduler_paused", func(s *snapshot) { s.scheduler.Pause = &metasrvpb.SchedulerPause{SinceMs: s.now.UnixMilli()} }},
 	{"policy_set_back", func(s *snapshot) { s.scheduler.Policies[0].SetBack = true }},
 	{"faulty_member_link", func(s *snapshot) { addLinks(s.members, "ab=LOSSY") }},
+	{"unexpected_member_count", func(s *snapshot) { s.expectedMembers = 5 }},
+	{"reserved_stop reserved_stop", func(s *snapshot) {
+		s.reservedStops = []*metasrvpb.StopReservation{{NodeId: 1, Holder: "x"}, {MemberId: "b", Holder: "x"}, {NodeId: 2, Holder: "x"}}
+	}},
 	{"flags_differ", func(s *snapshot) {
 		s.sharedFlags = map[string]string{"down-after": "10s"}
 		s.members[1].Report = &peerpb.MemberReport{Problems: s.members[1].Report.GetProblems(), SharedFlags: map[string]string{"down-after": "1m0s"}}

@@ -79,6 +79,8 @@ type Sources struct {
 	RebuildsAtStart bool
 	// AdmitsMembers is true if the member runs with --initial-cluster-state auto.
 	AdmitsMembers bool
+	// ExpectedMembers is the value of --expected-members.
+	ExpectedMembers int
 }
 
 // Monitor detects health problems of this member. On the metasrv leader, it also detects

@@ -103,6 +103,15 @@ func membershipNotices(s *snapshot) []health.Problem {
 	if lost := missingMemberIDs(plan, s.members); s.status.MissingVoters > 0 && len(lost) > 0 && !plan.GetRecovered() {
 		return []health.Problem{health.MembersMissing(s.status.MissingVoters, lost, false, s.admitsMembers)}
 	}
+	voters := 0
+	for _, m := range s.members {
+		if m.Voter {
+			voters++
+		}
+	}
+	if s.expectedMembers != 0 && voters != s.expectedMembers && s.status.MissingVoters == 0 {
+		return []health.Problem{health.VotersUnexpected(voters, s.expectedMembers)}
+	}
 	return nil
 }
 

@@ -55,6 +55,8 @@ type snapshot struct {
 	expiries        []*peerpb.Expiry
 	foreignNodes    []*peerpb.ForeignNode
 	admitsMembers   bool
+	expectedMembers int
+	reservedStops   []*metasrvpb.StopReservation
 	isBackupOverdue bool
 	backupStore     string
 	lastBackup      time.Time
@@ -153,6 +155,8 @@ func (m *Monitor) readCluster(ctx context.Context, s *snapshot, t *member.Term) 
 	s.expiries = access.ExpiringSoon(m.Authorizer.CallerCredentials(s.now), s.now)
 	s.foreignNodes = m.foreign.recent(s.now)
 	s.admitsMembers = m.AdmitsMembers
+	s.expectedMembers = m.ExpectedMembers
+	s.reservedStops = m.reservations(s.view)
 	s.lastBackup, s.isBackupOverdue = m.Backups.Overdue(s.now)
 	if s.isBackupOverdue {
 		s.backupStore = m.Backups.Store.String()
