@@ -23,7 +23,7 @@ import (
 //   - Reads of heartbeat data. Only the metasrv leader serves them, except for stale reads.
 //   - All others. Only the metasrv leader serves them.
 var everyMember = []string{
-	metasrvpb.Maintenance_Hash_FullMethodName, metasrvpb.Maintenance_Debug_FullMethodName,
+	metasrvpb.Maintenance_Hash_FullMethodName, metasrvpb.Maintenance_Debug_FullMethodName, metasrvpb.Maintenance_GetMemberSetup_FullMethodName,
 	metasrvpb.Heartbeat_AskLeader_FullMethodName,
 	metasrvpb.Router_Watch_FullMethodName,
 	metasrvpb.Election_Observe_FullMethodName,

@@ -364,8 +364,8 @@ func BenchmarkProblemCheck(b *testing.B) {
 	}
 }
 
-// BenchmarkConsoleReads measures an uncached ranking of a million regions, and the stats of 100
-// tables.
+// BenchmarkConsoleReads measures an uncached ranking of a million regions, the stats of 100 tables,
+// and the summary for the production check.
 func BenchmarkConsoleReads(b *testing.B) {
 	m := startFull(b, 100_000, 2)
 	b.Run("ranking", func(b *testing.B) {
@@ -385,6 +385,12 @@ func BenchmarkConsoleReads(b *testing.B) {
 		benchmarkWalk(b, func() uint64 {
 			resp, _ := m.services.cluster.GetTableStats(b.Context(), req)
 			return uint64(len(resp.GetTables()))
+		})
+	})
+	b.Run("GetProtection", func(b *testing.B) {
+		benchmarkWalk(b, func() uint64 {
+			resp, _ := metasrvpb.NewMaintenanceClient(m.conn).GetProtection(b.Context(), &metasrvpb.GetProtectionRequest{})
+			return resp.GetSummary().GetTables()
 		})
 	})
 }

@@ -71,7 +71,7 @@ func (s *Server) registerServices(r grpc.ServiceRegistrar) {
 	metasrvpb.RegisterElectionServer(r, locks.NewElectionService(api.lock.WaitQueues))
 	metasrvpb.RegisterClusterServer(r, api.cluster)
 	metasrvpb.RegisterSchedulerServer(r, api.scheduler)
-	metasrvpb.RegisterMaintenanceServer(r, admin.NewMaintenance(s.member, s.budget, api.debug))
+	metasrvpb.RegisterMaintenanceServer(r, admin.NewMaintenance(s.member, s.budget, api.debug, s.memberSetup))
 	metasrvpb.RegisterAuthServer(r, admin.NewAuth(s.member, s.budget, s.cfg.Auth))
 	metasrvpb.RegisterAuditServer(r, admin.NewAudit(s.member, s.budget))
 	healthpb.RegisterHealthServer(r, api.health)

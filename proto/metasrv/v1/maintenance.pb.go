@@ -2087,7 +2087,7 @@ var File_metasrv_v1_maintenance_proto protoreflect.FileDescriptor
 const file_metasrv_v1_maintenance_proto_rawDesc = "" +
 	"\n" +
 	"\x1cmetasrv/v1/maintenance.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\"D\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x1bmetasrv/v1/production.proto\x1a\x16metasrv/v1/table.proto\"D\n" +
 	"\x0fSnapshotRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"}\n" +
 	"\x10SnapshotResponse\x122\n" +
@@ -2243,7 +2243,7 @@ const file_metasrv_v1_maintenance_proto_rawDesc = "" +
 	"\x1cRESTORED_TABLE_STATE_DROPPED\x10\x03\x12 \n" +
 	"\x1cRESTORED_TABLE_STATE_ADOPTED\x10\x04\x12\"\n" +
 	"\x1eRESTORED_TABLE_STATE_DISCARDED\x10\x05\x12\"\n" +
-	"\x1eRESTORED_TABLE_STATE_UNCHANGED\x10\x062\xad\f\n" +
+	"\x1eRESTORED_TABLE_STATE_UNCHANGED\x10\x062\xc9\x0f\n" +
 	"\vMaintenance\x12h\n" +
 	"\bSnapshot\x12\x1b.metasrv.v1.SnapshotRequest\x1a\x1c.metasrv.v1.SnapshotResponse\"\x1f\x92\x87$\x1b\b\x02\x10\x02\x18\x03 \x04J\x11POST /v1/snapshot0\x01\x12U\n" +
 	"\x04Hash\x12\x17.metasrv.v1.HashRequest\x1a\x18.metasrv.v1.HashResponse\"\x1a\x92\x87$\x16\b\x04\x10\x05\x18\x01 \x01J\fGET /v1/hash\x12e\n" +
@@ -2257,7 +2257,10 @@ const file_metasrv_v1_maintenance_proto_rawDesc = "" +
 	"\n" +
 	"Quarantine\x12\x1d.metasrv.v1.QuarantineRequest\x1a\x1e.metasrv.v1.QuarantineResponse\" \x92\x87$\x1c\b\x01\x10\x05\x18\x01 \x01J\x12GET /v1/quarantine\x12\xb9\x01\n" +
 	"\rEndQuarantine\x12 .metasrv.v1.EndQuarantineRequest\x1a!.metasrv.v1.EndQuarantineResponse\"c\x92\x87$_\b\x01\x10\x02\x18\x03 \x032<cluster {cluster_id}{accept_data_loss?, accepting data loss}J\x17POST /v1/quarantine/end\x12\\\n" +
-	"\x05Debug\x12\x18.metasrv.v1.DebugRequest\x1a\x19.metasrv.v1.DebugResponse\"\x1c\x92\x87$\x18\b\x04\x10\x02\x18\x03 \x04J\x0ePOST /v1/debug0\x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"\x05Debug\x12\x18.metasrv.v1.DebugRequest\x1a\x19.metasrv.v1.DebugResponse\"\x1c\x92\x87$\x18\b\x04\x10\x02\x18\x03 \x04J\x0ePOST /v1/debug0\x01\x12\x80\x01\n" +
+	"\x0eGetMemberSetup\x12!.metasrv.v1.GetMemberSetupRequest\x1a\".metasrv.v1.GetMemberSetupResponse\"'\x92\x87$#\b\x04\x10\x05\x18\x01 \x01J\x19GET /v1/production/member\x12\x81\x01\n" +
+	"\rGetProtection\x12 .metasrv.v1.GetProtectionRequest\x1a!.metasrv.v1.GetProtectionResponse\"+\x92\x87$'\b\x03\x10\x05\x18\x01 \x01J\x1dGET /v1/production/protection\x12\x92\x01\n" +
+	"\x14ListTableProtections\x12'.metasrv.v1.ListTableProtectionsRequest\x1a(.metasrv.v1.ListTableProtectionsResponse\"'\x92\x87$#\b\x03\x10\x05\x18\x01 \x01J\x19GET /v1/production/tablesB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_maintenance_proto_rawDescOnce sync.Once
@@ -2274,39 +2277,45 @@ func file_metasrv_v1_maintenance_proto_rawDescGZIP() []byte {
 var file_metasrv_v1_maintenance_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
 var file_metasrv_v1_maintenance_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_metasrv_v1_maintenance_proto_goTypes = []any{
-	(RestoredTableState)(0),            // 0: metasrv.v1.RestoredTableState
-	(*SnapshotRequest)(nil),            // 1: metasrv.v1.SnapshotRequest
-	(*SnapshotResponse)(nil),           // 2: metasrv.v1.SnapshotResponse
-	(*HashRequest)(nil),                // 3: metasrv.v1.HashRequest
-	(*HashResponse)(nil),               // 4: metasrv.v1.HashResponse
-	(*StateHash)(nil),                  // 5: metasrv.v1.StateHash
-	(*SessionsRequest)(nil),            // 6: metasrv.v1.SessionsRequest
-	(*SessionsResponse)(nil),           // 7: metasrv.v1.SessionsResponse
-	(*SessionInfo)(nil),                // 8: metasrv.v1.SessionInfo
-	(*ConfigureSessionsRequest)(nil),   // 9: metasrv.v1.ConfigureSessionsRequest
-	(*ConfigureSessionsResponse)(nil),  // 10: metasrv.v1.ConfigureSessionsResponse
-	(*AddMemberRequest)(nil),           // 11: metasrv.v1.AddMemberRequest
-	(*AddMemberResponse)(nil),          // 12: metasrv.v1.AddMemberResponse
-	(*PromoteMemberRequest)(nil),       // 13: metasrv.v1.PromoteMemberRequest
-	(*PromoteMemberResponse)(nil),      // 14: metasrv.v1.PromoteMemberResponse
-	(*RemoveMemberRequest)(nil),        // 15: metasrv.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil),       // 16: metasrv.v1.RemoveMemberResponse
-	(*UpdateMemberRequest)(nil),        // 17: metasrv.v1.UpdateMemberRequest
-	(*UpdateMemberResponse)(nil),       // 18: metasrv.v1.UpdateMemberResponse
-	(*TransferLeadershipRequest)(nil),  // 19: metasrv.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 20: metasrv.v1.TransferLeadershipResponse
-	(*QuarantineRequest)(nil),          // 21: metasrv.v1.QuarantineRequest
-	(*QuarantineResponse)(nil),         // 22: metasrv.v1.QuarantineResponse
-	(*RestoreReport)(nil),              // 23: metasrv.v1.RestoreReport
-	(*RestoredTable)(nil),              // 24: metasrv.v1.RestoredTable
-	(*UnknownReplica)(nil),             // 25: metasrv.v1.UnknownReplica
-	(*EndQuarantineRequest)(nil),       // 26: metasrv.v1.EndQuarantineRequest
-	(*EndQuarantineResponse)(nil),      // 27: metasrv.v1.EndQuarantineResponse
-	(*DebugRequest)(nil),               // 28: metasrv.v1.DebugRequest
-	(*DebugResponse)(nil),              // 29: metasrv.v1.DebugResponse
-	(*RequestHeader)(nil),              // 30: metasrv.v1.RequestHeader
-	(*ResponseHeader)(nil),             // 31: metasrv.v1.ResponseHeader
-	(*TableName)(nil),                  // 32: metasrv.v1.TableName
+	(RestoredTableState)(0),              // 0: metasrv.v1.RestoredTableState
+	(*SnapshotRequest)(nil),              // 1: metasrv.v1.SnapshotRequest
+	(*SnapshotResponse)(nil),             // 2: metasrv.v1.SnapshotResponse
+	(*HashRequest)(nil),                  // 3: metasrv.v1.HashRequest
+	(*HashResponse)(nil),                 // 4: metasrv.v1.HashResponse
+	(*StateHash)(nil),                    // 5: metasrv.v1.StateHash
+	(*SessionsRequest)(nil),              // 6: metasrv.v1.SessionsRequest
+	(*SessionsResponse)(nil),             // 7: metasrv.v1.SessionsResponse
+	(*SessionInfo)(nil),                  // 8: metasrv.v1.SessionInfo
+	(*ConfigureSessionsRequest)(nil),     // 9: metasrv.v1.ConfigureSessionsRequest
+	(*ConfigureSessionsResponse)(nil),    // 10: metasrv.v1.ConfigureSessionsResponse
+	(*AddMemberRequest)(nil),             // 11: metasrv.v1.AddMemberRequest
+	(*AddMemberResponse)(nil),            // 12: metasrv.v1.AddMemberResponse
+	(*PromoteMemberRequest)(nil),         // 13: metasrv.v1.PromoteMemberRequest
+	(*PromoteMemberResponse)(nil),        // 14: metasrv.v1.PromoteMemberResponse
+	(*RemoveMemberRequest)(nil),          // 15: metasrv.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil),         // 16: metasrv.v1.RemoveMemberResponse
+	(*UpdateMemberRequest)(nil),          // 17: metasrv.v1.UpdateMemberRequest
+	(*UpdateMemberResponse)(nil),         // 18: metasrv.v1.UpdateMemberResponse
+	(*TransferLeadershipRequest)(nil),    // 19: metasrv.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil),   // 20: metasrv.v1.TransferLeadershipResponse
+	(*QuarantineRequest)(nil),            // 21: metasrv.v1.QuarantineRequest
+	(*QuarantineResponse)(nil),           // 22: metasrv.v1.QuarantineResponse
+	(*RestoreReport)(nil),                // 23: metasrv.v1.RestoreReport
+	(*RestoredTable)(nil),                // 24: metasrv.v1.RestoredTable
+	(*UnknownReplica)(nil),               // 25: metasrv.v1.UnknownReplica
+	(*EndQuarantineRequest)(nil),         // 26: metasrv.v1.EndQuarantineRequest
+	(*EndQuarantineResponse)(nil),        // 27: metasrv.v1.EndQuarantineResponse
+	(*DebugRequest)(nil),                 // 28: metasrv.v1.DebugRequest
+	(*DebugResponse)(nil),                // 29: metasrv.v1.DebugResponse
+	(*RequestHeader)(nil),                // 30: metasrv.v1.RequestHeader
+	(*ResponseHeader)(nil),               // 31: metasrv.v1.ResponseHeader
+	(*TableName)(nil),                    // 32: metasrv.v1.TableName
+	(*GetMemberSetupRequest)(nil),        // 33: metasrv.v1.GetMemberSetupRequest
+	(*GetProtectionRequest)(nil),         // 34: metasrv.v1.GetProtectionRequest
+	(*ListTableProtectionsRequest)(nil),  // 35: metasrv.v1.ListTableProtectionsRequest
+	(*GetMemberSetupResponse)(nil),       // 36: metasrv.v1.GetMemberSetupResponse
+	(*GetProtectionResponse)(nil),        // 37: metasrv.v1.GetProtectionResponse
+	(*ListTableProtectionsResponse)(nil), // 38: metasrv.v1.ListTableProtectionsResponse
 }
 var file_metasrv_v1_maintenance_proto_depIdxs = []int32{
 	30, // 0: metasrv.v1.SnapshotRequest.header:type_name -> metasrv.v1.RequestHeader
@@ -2355,20 +2364,26 @@ var file_metasrv_v1_maintenance_proto_depIdxs = []int32{
 	21, // 43: metasrv.v1.Maintenance.Quarantine:input_type -> metasrv.v1.QuarantineRequest
 	26, // 44: metasrv.v1.Maintenance.EndQuarantine:input_type -> metasrv.v1.EndQuarantineRequest
 	28, // 45: metasrv.v1.Maintenance.Debug:input_type -> metasrv.v1.DebugRequest
-	2,  // 46: metasrv.v1.Maintenance.Snapshot:output_type -> metasrv.v1.SnapshotResponse
-	4,  // 47: metasrv.v1.Maintenance.Hash:output_type -> metasrv.v1.HashResponse
-	7,  // 48: metasrv.v1.Maintenance.Sessions:output_type -> metasrv.v1.SessionsResponse
-	10, // 49: metasrv.v1.Maintenance.ConfigureSessions:output_type -> metasrv.v1.ConfigureSessionsResponse
-	12, // 50: metasrv.v1.Maintenance.AddMember:output_type -> metasrv.v1.AddMemberResponse
-	14, // 51: metasrv.v1.Maintenance.PromoteMember:output_type -> metasrv.v1.PromoteMemberResponse
-	16, // 52: metasrv.v1.Maintenance.RemoveMember:output_type -> metasrv.v1.RemoveMemberResponse
-	18, // 53: metasrv.v1.Maintenance.UpdateMember:output_type -> metasrv.v1.UpdateMemberResponse
-	20, // 54: metasrv.v1.Maintenance.TransferLeadership:output_type -> metasrv.v1.TransferLeadershipResponse
-	22, // 55: metasrv.v1.Maintenance.Quarantine:output_type -> metasrv.v1.QuarantineResponse
-	27, // 56: metasrv.v1.Maintenance.EndQuarantine:output_type -> metasrv.v1.EndQuarantineResponse
-	29, // 57: metasrv.v1.Maintenance.Debug:output_type -> metasrv.v1.DebugResponse
-	46, // [46:58] is the sub-list for method output_type
-	34, // [34:46] is the sub-list for method input_type
+	33, // 46: metasrv.v1.Maintenance.GetMemberSetup:input_type -> metasrv.v1.GetMemberSetupRequest
+	34, // 47: metasrv.v1.Maintenance.GetProtection:input_type -> metasrv.v1.GetProtectionRequest
+	35, // 48: metasrv.v1.Maintenance.ListTableProtections:input_type -> metasrv.v1.ListTableProtectionsRequest
+	2,  // 49: metasrv.v1.Maintenance.Snapshot:output_type -> metasrv.v1.SnapshotResponse
+	4,  // 50: metasrv.v1.Maintenance.Hash:output_type -> metasrv.v1.HashResponse
+	7,  // 51: metasrv.v1.Maintenance.Sessions:output_type -> metasrv.v1.SessionsResponse
+	10, // 52: metasrv.v1.Maintenance.ConfigureSessions:output_type -> metasrv.v1.ConfigureSessionsResponse
+	12, // 53: metasrv.v1.Maintenance.AddMember:output_type -> metasrv.v1.AddMemberResponse
+	14, // 54: metasrv.v1.Maintenance.PromoteMember:output_type -> metasrv.v1.PromoteMemberResponse
+	16, // 55: metasrv.v1.Maintenance.RemoveMember:output_type -> metasrv.v1.RemoveMemberResponse
+	18, // 56: metasrv.v1.Maintenance.UpdateMember:output_type -> metasrv.v1.UpdateMemberResponse
+	20, // 57: metasrv.v1.Maintenance.TransferLeadership:output_type -> metasrv.v1.TransferLeadershipResponse
+	22, // 58: metasrv.v1.Maintenance.Quarantine:output_type -> metasrv.v1.QuarantineResponse
+	27, // 59: metasrv.v1.Maintenance.EndQuarantine:output_type -> metasrv.v1.EndQuarantineResponse
+	29, // 60: metasrv.v1.Maintenance.Debug:output_type -> metasrv.v1.DebugResponse
+	36, // 61: metasrv.v1.Maintenance.GetMemberSetup:output_type -> metasrv.v1.GetMemberSetupResponse
+	37, // 62: metasrv.v1.Maintenance.GetProtection:output_type -> metasrv.v1.GetProtectionResponse
+	38, // 63: metasrv.v1.Maintenance.ListTableProtections:output_type -> metasrv.v1.ListTableProtectionsResponse
+	49, // [49:64] is the sub-list for method output_type
+	34, // [34:49] is the sub-list for method input_type
 	34, // [34:34] is the sub-list for extension type_name
 	34, // [34:34] is the sub-list for extension extendee
 	0,  // [0:34] is the sub-list for field type_name
@@ -2381,6 +2396,7 @@ func file_metasrv_v1_maintenance_proto_init() {
 	}
 	file_metasrv_v1_header_proto_init()
 	file_metasrv_v1_method_spec_proto_init()
+	file_metasrv_v1_production_proto_init()
 	file_metasrv_v1_table_proto_init()
 	file_metasrv_v1_maintenance_proto_msgTypes[21].OneofWrappers = []any{}
 	type x struct{}

@@ -19,18 +19,21 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Maintenance_Snapshot_FullMethodName           = "/metasrv.v1.Maintenance/Snapshot"
-	Maintenance_Hash_FullMethodName               = "/metasrv.v1.Maintenance/Hash"
-	Maintenance_Sessions_FullMethodName           = "/metasrv.v1.Maintenance/Sessions"
-	Maintenance_ConfigureSessions_FullMethodName  = "/metasrv.v1.Maintenance/ConfigureSessions"
-	Maintenance_AddMember_FullMethodName          = "/metasrv.v1.Maintenance/AddMember"
-	Maintenance_PromoteMember_FullMethodName      = "/metasrv.v1.Maintenance/PromoteMember"
-	Maintenance_RemoveMember_FullMethodName       = "/metasrv.v1.Maintenance/RemoveMember"
-	Maintenance_UpdateMember_FullMethodName       = "/metasrv.v1.Maintenance/UpdateMember"
-	Maintenance_TransferLeadership_FullMethodName = "/metasrv.v1.Maintenance/TransferLeadership"
-	Maintenance_Quarantine_FullMethodName         = "/metasrv.v1.Maintenance/Quarantine"
-	Maintenance_EndQuarantine_FullMethodName      = "/metasrv.v1.Maintenance/EndQuarantine"
-	Maintenance_Debug_FullMethodName              = "/metasrv.v1.Maintenance/Debug"
+	Maintenance_Snapshot_FullMethodName             = "/metasrv.v1.Maintenance/Snapshot"
+	Maintenance_Hash_FullMethodName                 = "/metasrv.v1.Maintenance/Hash"
+	Maintenance_Sessions_FullMethodName             = "/metasrv.v1.Maintenance/Sessions"
+	Maintenance_ConfigureSessions_FullMethodName    = "/metasrv.v1.Maintenance/ConfigureSessions"
+	Maintenance_AddMember_FullMethodName            = "/metasrv.v1.Maintenance/AddMember"
+	Maintenance_PromoteMember_FullMethodName        = "/metasrv.v1.Maintenance/PromoteMember"
+	Maintenance_RemoveMember_FullMethodName         = "/metasrv.v1.Maintenance/RemoveMember"
+	Maintenance_UpdateMember_FullMethodName         = "/metasrv.v1.Maintenance/UpdateMember"
+	Maintenance_TransferLeadership_FullMethodName   = "/metasrv.v1.Maintenance/TransferLeadership"
+	Maintenance_Quarantine_FullMethodName           = "/metasrv.v1.Maintenance/Quarantine"
+	Maintenance_EndQuarantine_FullMethodName        = "/metasrv.v1.Maintenance/EndQuarantine"
+	Maintenance_Debug_FullMethodName                = "/metasrv.v1.Maintenance/Debug"
+	Maintenance_GetMemberSetup_FullMethodName       = "/metasrv.v1.Maintenance/GetMemberSetup"
+	Maintenance_GetProtection_FullMethodName        = "/metasrv.v1.Maintenance/GetProtection"
+	Maintenance_ListTableProtections_FullMethodName = "/metasrv.v1.Maintenance/ListTableProtections"
 )
 
 // MaintenanceClient is the client API for Maintenance service.
@@ -78,6 +81,15 @@ type MaintenanceClient interface {
 	// Debug streams files about the asked member, for troubleshooting: its log, settings, metrics and
 	// profiles. They have no secrets and no stored values. Every member responds.
 	Debug(ctx context.Context, in *DebugRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DebugResponse], error)
+	// GetMemberSetup returns the settings of the asked member that matter for production. Every
+	// member responds for itself.
+	GetMemberSetup(ctx context.Context, in *GetMemberSetupRequest, opts ...grpc.CallOption) (*GetMemberSetupResponse, error)
+	// GetProtection counts the tables and datanodes that lack replicas, zones or backups. Only the
+	// metasrv leader responds.
+	GetProtection(ctx context.Context, in *GetProtectionRequest, opts ...grpc.CallOption) (*GetProtectionResponse, error)
+	// ListTableProtections returns the replicas, the minimum of in-sync replicas and the last backup
+	// of each table. Only the metasrv leader responds.
+	ListTableProtections(ctx context.Context, in *ListTableProtectionsRequest, opts ...grpc.CallOption) (*ListTableProtectionsResponse, error)
 }
 
 type maintenanceClient struct {
@@ -226,6 +238,36 @@ func (c *maintenanceClient) Debug(ctx context.Context, in *DebugRequest, opts ..
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Maintenance_DebugClient = grpc.ServerStreamingClient[DebugResponse]
 
+func (c *maintenanceClient) GetMemberSetup(ctx context.Context, in *GetMemberSetupRequest, opts ...grpc.CallOption) (*GetMemberSetupResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetMemberSetupResponse)
+	err := c.cc.Invoke(ctx, Maintenance_GetMemberSetup_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *maintenanceClient) GetProtection(ctx context.Context, in *GetProtectionRequest, opts ...grpc.CallOption) (*GetProtectionResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetProtectionResponse)
+	err := c.cc.Invoke(ctx, Maintenance_GetProtection_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *maintenanceClient) ListTableProtections(ctx context.Context, in *ListTableProtectionsRequest, opts ...grpc.CallOption) (*ListTableProtectionsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListTableProtectionsResponse)
+	err := c.cc.Invoke(ctx, Maintenance_ListTableProtections_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // MaintenanceServer is the server API for Maintenance service.
 // All implementations must embed UnimplementedMaintenanceServer
 // for forward compatibility.
@@ -271,6 +313,15 @@ type MaintenanceServer interface {
 	// Debug streams files about the asked member, for troubleshooting: its log, settings, metrics and
 	// profiles. They have no secrets and no stored values. Every member responds.
 	Debug(*DebugRequest, grpc.ServerStreamingServer[DebugResponse]) error
+	// GetMemberSetup returns the settings of the asked member that matter for production. Every
+	// member responds for itself.
+	GetMemberSetup(context.Context, *GetMemberSetupRequest) (*GetMemberSetupResponse, error)
+	// GetProtection counts the tables and datanodes that lack replicas, zones or backups. Only the
+	// metasrv leader responds.
+	GetProtection(context.Context, *GetProtectionRequest) (*GetProtectionResponse, error)
+	// ListTableProtections returns the replicas, the minimum of in-sync replicas and the last backup
+	// of each table. Only the metasrv leader responds.
+	ListTableProtections(context.Context, *ListTableProtectionsRequest) (*ListTableProtectionsResponse, error)
 	mustEmbedUnimplementedMaintenanceServer()
 }
 
@@ -316,6 +367,15 @@ func (UnimplementedMaintenanceServer) EndQuarantine(context.Context, *EndQuarant
 }
 func (UnimplementedMaintenanceServer) Debug(*DebugRequest, grpc.ServerStreamingServer[DebugResponse]) error {
 	return status.Error(codes.Unimplemented, "method Debug not implemented")
+}
+func (UnimplementedMaintenanceServer) GetMemberSetup(context.Context, *GetMemberSetupRequest) (*GetMemberSetupResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetMemberSetup not implemented")
+}
+func (UnimplementedMaintenanceServer) GetProtection(context.Context, *GetProtectionRequest) (*GetProtectionResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetProtection not implemented")
+}
+func (UnimplementedMaintenanceServer) ListTableProtections(context.Context, *ListTableProtectionsRequest) (*ListTableProtectionsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListTableProtections not implemented")
 }
 func (UnimplementedMaintenanceServer) mustEmbedUnimplementedMaintenanceServer() {}
 func (UnimplementedMaintenanceServer) testEmbeddedByValue()                     {}
@@ -540,6 +600,60 @@ func _Maintenance_Debug_Handler(srv interface{}, stream grpc.ServerStream) error
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Maintenance_DebugServer = grpc.ServerStreamingServer[DebugResponse]
 
+func _Maintenance_GetMemberSetup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetMemberSetupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MaintenanceServer).GetMemberSetup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Maintenance_GetMemberSetup_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MaintenanceServer).GetMemberSetup(ctx, req.(*GetMemberSetupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Maintenance_GetProtection_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetProtectionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MaintenanceServer).GetProtection(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Maintenance_GetProtection_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MaintenanceServer).GetProtection(ctx, req.(*GetProtectionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Maintenance_ListTableProtections_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListTableProtectionsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MaintenanceServer).ListTableProtections(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Maintenance_ListTableProtections_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MaintenanceServer).ListTableProtections(ctx, req.(*ListTableProtectionsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Maintenance_ServiceDesc is the grpc.ServiceDesc for Maintenance service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -586,6 +700,18 @@ var Maintenance_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "EndQuarantine",
 			Handler:    _Maintenance_EndQuarantine_Handler,
+		},
+		{
+			MethodName: "GetMemberSetup",
+			Handler:    _Maintenance_GetMemberSetup_Handler,
+		},
+		{
+			MethodName: "GetProtection",
+			Handler:    _Maintenance_GetProtection_Handler,
+		},
+		{
+			MethodName: "ListTableProtections",
+			Handler:    _Maintenance_ListTableProtections_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -50,11 +50,12 @@ type MaintenanceService struct {
 	member Backend
 	budget *respond.MemoryBudget
 	debug  *DebugSources
+	setup  func() *metasrvpb.GetMemberSetupResponse
 }
 
-// NewMaintenance returns the Maintenance service.
-func NewMaintenance(m Backend, budget *respond.MemoryBudget, debug *DebugSources) *MaintenanceService {
-	return &MaintenanceService{member: m, budget: budget, debug: debug}
+// NewMaintenance returns the Maintenance service. setup returns the member's current settings.
+func NewMaintenance(m Backend, budget *respond.MemoryBudget, debug *DebugSources, setup func() *metasrvpb.GetMemberSetupResponse) *MaintenanceService {
+	return &MaintenanceService{member: m, budget: budget, debug: debug, setup: setup}
 }
 
 // Snapshot streams a snapshot of the whole state, with the read consistency given in the request
