@@ -24,6 +24,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/membercmd"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/nodecmd"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/procedurecmd"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/productioncmd"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/quarantinecmd"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/regioncmd"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/rootcmd"
@@ -44,7 +45,7 @@ func rootCommand(env *ctl.Env, getenv func(string) string) *cobra.Command {
 	return rootcmd.New(env, getenv,
 		rootcmd.NewTopic("Health and Diagnosis", statuscmd.New(env), eventscmd.New(env), topcmd.New(env), hashcmd.New(env), debugcmd.New(env, run)),
 		rootcmd.NewTopic("Cluster", membercmd.New(env), nodecmd.New(env), nodecmd.NewGroup(env), configcmd.New(env), configcmd.NewMaintenance(env),
-			dataversioncmd.New(env)),
+			dataversioncmd.New(env), productioncmd.New(env)),
 		rootcmd.NewTopic("Tables and Regions", catalogcmd.New(env), catalogcmd.NewSchema(env), tablecmd.New(env), regioncmd.New(env)),
 		rootcmd.NewTopic("Scheduling", schedulercmd.New(env), decisioncmd.New(env, getenv), procedurecmd.New(env)),
 		rootcmd.NewTopic("Backup and Restore", backupcmd.New(env), backupcmd.NewSnapshot(env), quarantinecmd.New(env)),

@@ -2,7 +2,7 @@
 //
 // The exit code is 0 on success, 1 on failure, 2 for a usage error, and 130 after Ctrl-C. "metactl
 // status" exits with 3 if the cluster is degraded, and with 4 if it is unavailable. "ok-to-stop"
-// exits with 3 for no.
+// exits with 3 for no, and "production check" if an item is left.
 package main
 
 import (

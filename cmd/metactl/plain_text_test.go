@@ -137,6 +137,7 @@ var commandLines = map[string][]string{
 	"table backup": nil, "table restore": nil, "table backups forget": {"t"},
 	"table backups list": nil, "table backups verify": nil, "table backups prune": nil, "table backups delete": nil,
 	"data-version show": {}, "data-version hold": {}, "data-version release": {},
+	"production check": {}, "production apply": nil,
 	"quarantine show": {}, "quarantine end": {"1"},
 	"maintenance on": {"why"}, "maintenance off": {}, "maintenance status": {},
 	"token create": {"--role", "admin", "--name", "a"}, "token list": {}, "token confirm": {}, "auth status": {}, "auth require": {}, "token revoke": {"a"},
@@ -201,7 +202,8 @@ func onTerminal(t *testing.T, s *anyServer, path string, args []string) string {
 	if i := slices.Index(args, textPlaceholder); i >= 0 {
 		args[i] = s.text
 	}
-	mayFail := s.fails || slices.Contains([]string{"hash", "status", "region recover", "region verify"}, path) // their responses name problems
+	// The responses to these commands name problems.
+	mayFail := s.fails || slices.Contains([]string{"hash", "status", "production check", "region recover", "region verify"}, path)
 	if code := run(t.Context(), env, args, noVariables); code == failure.ExitUsage || code != 0 && !mayFail {
 		t.Errorf("metactl %s ends with %d:\n%s", path, code, out.String())
 	}

@@ -31,6 +31,7 @@ var changingCommands = map[string][]string{
 	"member":       {"add", "promote", "remove", "update", "transfer-leader", "ok-to-stop"},
 	"node":         {"drain", "undrain", "remove", "ok-to-stop"},
 	"procedure":    {"cancel"},
+	"production":   {"apply"},
 	"quarantine":   {"end"},
 	"region":       {"migrate", "transfer-leader", "add-replica", "remove-replica", "split", "merge", "recover", "verify"},
 	"rule":         {"set", "remove"},
