@@ -34,7 +34,7 @@ type cachePolicy struct {
 	private bool
 }
 
-// policyOf allows stale results only for the expensive summaries of the load.
+// policyOf allows stale results only for the expensive summaries.
 func policyOf(request proto.Message) cachePolicy {
 	policy := cachePolicy{ttlFactor: 4, maxTTL: 10 * time.Second}
 	switch r := request.(type) {
@@ -42,6 +42,8 @@ func policyOf(request proto.Message) cachePolicy {
 		return cachePolicy{private: true}
 	case *metasrvpb.GetHeatMapRequest: // changes once a minute
 		return cachePolicy{ttlFactor: 200, maxTTL: 30 * time.Second, staleWhileRevalidate: 30 * time.Second}
+	case *metasrvpb.GetProtectionRequest: // reads all routes
+		return cachePolicy{ttlFactor: 200, maxTTL: time.Minute, staleWhileRevalidate: 30 * time.Second}
 	case *metasrvpb.GetTopLoadRequest:
 		if r.GetFilter() == nil {
 			policy.staleWhileRevalidate = 30 * time.Second

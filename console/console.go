@@ -38,6 +38,7 @@ var templates = sync.OnceValue(func() *template.Template {
 })
 
 type console struct {
+	conn        grpc.ClientConnInterface
 	audit       metasrvpb.AuditClient
 	auth        metasrvpb.AuthClient
 	catalog     metasrvpb.CatalogClient
@@ -55,7 +56,7 @@ func New(conn grpc.ClientConnInterface) http.Handler {
 	c := &console{
 		auth: metasrvpb.NewAuthClient(conn), catalog: metasrvpb.NewCatalogClient(conn), cluster: metasrvpb.NewClusterClient(conn),
 		maintenance: metasrvpb.NewMaintenanceClient(conn), scheduler: metasrvpb.NewSchedulerClient(conn), slots: make(chan struct{}, maxPages),
-		audit: metasrvpb.NewAuditClient(conn),
+		audit: metasrvpb.NewAuditClient(conn), conn: conn,
 	}
 	mux := http.NewServeMux()
 	for pattern, show := range map[string]func(*page) error{
@@ -76,6 +77,7 @@ func New(conn grpc.ClientConnInterface) http.Handler {
 		"GET /rules":           showRules,
 		"GET /settings":        showSettings,
 		"GET /backups":         showBackups,
+		"GET /production":      showProduction,
 		"GET /audit":           showAudit,
 		"GET /search":          showSearch,
 		"GET /actions/{name}":  serveAction,

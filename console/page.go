@@ -115,7 +115,7 @@ func (p *page) Navigation() []link {
 		section = "activity"
 	}
 	links := []link{{"Overview", "./", section == ""}}
-	for _, name := range []string{"Activity", "Load", "Nodes", "Tables", "Regions", "Rules", "Settings", "Backups", "Audit"} {
+	for _, name := range []string{"Activity", "Load", "Nodes", "Tables", "Regions", "Rules", "Settings", "Backups", "Production", "Audit"} {
 		links = append(links, link{name, strings.ToLower(name), strings.EqualFold(name, section)})
 	}
 	return links

@@ -98,18 +98,17 @@ func (l *Leader) Conn(ctx context.Context) (*grpc.ClientConn, error) {
 	}
 }
 
-// trustedLeaderCerts returns the certificates to trust when dialing the leader's gRPC port, or nil
-// if a CA is configured for that port. It fetches the leader's certificate over the raft port.
-// Leaders of older releases don't send one, so the peer CAs are included as a fallback.
-func (l *Leader) trustedLeaderCerts(ctx context.Context) (trusted []*x509.Certificate) {
+// trustedCerts returns the certificates to trust when dialing the gRPC port of member m, or nil if
+// a CA is configured for that port. It fetches the member's certificate over the raft port.
+// Members of older releases don't send one, so the peer CAs are included as a fallback.
+func (l *Leader) trustedCerts(ctx context.Context, m *storagepb.MemberRecord) (trusted []*x509.Certificate) {
 	if l.config.HasClientCA {
 		return nil
 	}
 	if peers := l.config.PeerCerts; peers != nil {
 		trusted = slices.Clone(peers.CAs())
 	}
-	leader, _ := l.member.Leader()
-	if cert, err := x509.ParseCertificate(l.member.PeerReport(ctx, raftfsm.Member{Record: leader}).GetCertificate()); err == nil {
+	if cert, err := x509.ParseCertificate(l.member.PeerReport(ctx, raftfsm.Member{Record: m}).GetCertificate()); err == nil {
 		trusted = append(trusted, cert)
 	}
 	return trusted
@@ -126,15 +125,10 @@ func (l *Leader) connTo(addr string) (*grpc.ClientConn, error) {
 		}
 		return l.conn, nil
 	}
-	target, options := l.config.TLS.MemberDialOptions(addr, l.config.Dial, l.trustedLeaderCerts)
-	conn, err := grpc.NewClient(target, append(append(options, l.config.DialOptions...), grpc.WithNoProxy(),
-		grpc.WithDisableServiceConfig(), // gRPC would ask DNS for a service config
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(respond.MaxMessageBytes)),
-		// The backoff is short, so that CheckConn soon sees a repair.
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: reconnectDelay, Multiplier: 1, MaxDelay: reconnectDelay}, MinConnectTimeout: connectTimeout}),
-		// Use keepalives to detect a crashed leader host. Otherwise requests could hang, because
-		// clients may set no deadline.
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}))...)
+	conn, err := l.dial(addr, func() *storagepb.MemberRecord {
+		leader, _ := l.member.Leader()
+		return leader
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -143,6 +137,21 @@ func (l *Leader) connTo(addr string) (*grpc.ClientConn, error) {
 	}
 	l.addr, l.conn = addr, conn
 	return conn, nil
+}
+
+// dial returns a new connection to the gRPC port at addr. owner returns the member behind it.
+func (l *Leader) dial(addr string, owner func() *storagepb.MemberRecord) (*grpc.ClientConn, error) {
+	target, options := l.config.TLS.MemberDialOptions(addr, l.config.Dial, func(ctx context.Context) []*x509.Certificate {
+		return l.trustedCerts(ctx, owner())
+	})
+	return grpc.NewClient(target, append(append(options, l.config.DialOptions...), grpc.WithNoProxy(),
+		grpc.WithDisableServiceConfig(), // gRPC would ask DNS for a service config
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(respond.MaxMessageBytes)),
+		// The backoff is short, so that CheckConn soon sees a repair.
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: reconnectDelay, Multiplier: 1, MaxDelay: reconnectDelay}, MinConnectTimeout: connectTimeout}),
+		// Use keepalives to detect a crashed leader host. Otherwise requests could hang, because
+		// clients may set no deadline.
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}))...)
 }
 
 // CheckConn returns the metasrv leader and the reason if this member can't connect to it. It knows
