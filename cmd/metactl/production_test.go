@@ -83,12 +83,15 @@ func (o operator) awaitStates(want ...string) {
 // startDefaultCluster starts datanodes of the kit, and creates a table with two replicas.
 func startDefaultCluster(t *testing.T, program replicatedtest.Program, table string) (*replicatedtest.Cluster, operator) {
 	c := replicatedtest.NewEmptyCluster(t)
+	o := operator{t, []string{"--endpoints", c.MetasrvAddr}}
+	// This waits for the cluster version, from which registrations keep their abilities.
+	o.run(0, "production", "apply", "--dry-run")
 	c.Start(program, 1, 2)
 	if err := c.Client.CreateTable(t.Context(), frontend.KeyValueTable(table, 2, 2)); err != nil {
 		t.Fatal(err)
 	}
 	c.AwaitInSync()
-	return c, operator{t, []string{"--endpoints", c.MetasrvAddr}}
+	return c, o
 }
 
 func wantText(t *testing.T, text string, parts ...string) {

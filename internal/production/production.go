@@ -185,6 +185,13 @@ type Facts struct {
 	BackupsError error
 }
 
+// ExpectsHigherVersion reports whether the cluster version is about to rise, as it does just after
+// a bootstrap or an upgrade. Each member that tells its setup knows setupVersion.
+func (f *Facts) ExpectsHigherVersion() bool {
+	const setupVersion = 6
+	return f.ClusterVersion < setupVersion && !slices.ContainsFunc(f.Members, lacksSetup)
+}
+
 // Member is what is known about a member.
 type Member struct {
 	*metasrvpb.Member

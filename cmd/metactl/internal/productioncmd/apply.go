@@ -65,7 +65,7 @@ type applyResult struct {
 
 func (f *applyFlags) apply(ctx context.Context, c *cluster) (err error) {
 	result := applyResult{Changes: []outcome{}}
-	if result.Report, err = c.check(ctx); err != nil {
+	if result.Report, err = c.checkAtFinalVersion(ctx); err != nil {
 		return err
 	}
 	for _, planned := range result.Plan() {

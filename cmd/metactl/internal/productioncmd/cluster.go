@@ -6,6 +6,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -16,9 +17,13 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/usage"
 	"github.com/metasrv/metasrv/internal/production"
 	"github.com/metasrv/metasrv/internal/production/inspect"
+	"github.com/metasrv/metasrv/internal/sleep"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
+
+// versionTimeout limits the wait for the cluster version.
+const versionTimeout = 10 * time.Second
 
 // cluster has the connections of one command.
 type cluster struct {
@@ -64,6 +69,23 @@ func (c *cluster) check(ctx context.Context) (production.Report, error) {
 		return production.Report{}, err
 	}
 	return production.Check(facts, c.waivers), nil
+}
+
+// checkAtFinalVersion is like check, but waits briefly for a cluster version that is about to rise.
+// A plan for the lower version would lack changes.
+func (c *cluster) checkAtFinalVersion(ctx context.Context) (production.Report, error) {
+	for deadline := time.Now().Add(versionTimeout); ; {
+		facts, err := c.source.Facts(ctx)
+		if err != nil {
+			return production.Report{}, err
+		}
+		if !facts.ExpectsHigherVersion() || time.Now().After(deadline) {
+			return production.Check(facts, c.waivers), nil
+		}
+		if !sleep.For(ctx, pollInterval) {
+			return production.Report{}, ctx.Err()
+		}
+	}
 }
 
 // connsTo returns connections to the address of m, and then to the endpoints, which may be
