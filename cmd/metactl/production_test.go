@@ -116,7 +116,7 @@ func TestProductionApply(t *testing.T) {
 
 	// With two datanodes, a minimum would stop the writes whenever one of them stops.
 	wantText(t, o.run(0, "production", "apply", "--yes", "--waive", "quota"), "done: set drop-retention", "3 replicas need as many datanodes, but only 2")
-	o.awaitStates("drop-retention=passed", "quota=open", "replicas=open", "min-in-sync-replicas=open")
+	o.awaitStates("drop-retention=passed", "quota=open", "replicas=open", "min-in-sync-replicas=open", "eligible-leader-replicas=passed")
 
 	c.Start(emptyProgram, 3)
 	c.CreateTable("own", 1)

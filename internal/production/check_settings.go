@@ -11,7 +11,7 @@ import (
 
 const (
 	// The cluster versions that introduced the settings.
-	dropRetentionVersion, quotaVersion = 4, 5
+	dropRetentionVersion, quotaVersion, eligibleReplicasVersion = 4, 5, 6
 
 	advisedDropRetention = 24 * time.Hour
 )
@@ -24,6 +24,16 @@ func checkDropRetention(f *Facts) []Finding {
 	return []Finding{open("a drop deletes the rows of a table at once").
 		configure("Keep dropped tables for a day", "drop-retention", fmt.Sprintf("%.0fh", advisedDropRetention.Hours()), request).
 		needsVersion(f, dropRetentionVersion)}
+}
+
+func checkEligibleReplicas(f *Facts) []Finding {
+	if f.Config.GetEligibleLeaderReplicas() {
+		return nil
+	}
+	request := &metasrvpb.ConfigureRequest{Change: &metasrvpb.ConfigureRequest_EligibleLeaderReplicas{EligibleLeaderReplicas: true}}
+	return []Finding{open("a region that loses its leader below its minimum waits for an operator, although a replica has all its rows").
+		configure("Keep such replicas electable. Below the minimum, reads may then fail too", "eligible-leader-replicas", "on", request).
+		needsVersion(f, eligibleReplicasVersion)}
 }
 
 // checkQuota advises a quarter of the smallest memory limit. It accepts up to half of it, which is

@@ -30,6 +30,7 @@ var checklist = []row{
 	{name: "quota", advice: "a quota keeps the state within the members' memory", check: checkQuota},
 	{name: "replicas", advice: "each region has three replicas in sync", check: checkReplicas},
 	{name: "min-in-sync-replicas", advice: "each write is on two disks", check: checkMinimum, after: "replicas"},
+	{name: "eligible-leader-replicas", advice: "a complete replica is elected without an operator", check: checkEligibleReplicas},
 	{name: "zones", advice: "the cluster survives the loss of a zone", check: checkZones},
 	{name: "metadata-backups", advice: "the members save backups on a schedule", check: checkMetadataBackups},
 	{name: "row-backups", advice: "each table has a recent backup", check: checkRowBackups},

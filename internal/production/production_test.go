@@ -36,7 +36,9 @@ func readyCluster() *cluster {
 	c := &cluster{tables: []table{{name: "t", nodes: []uint64{1, 2, 3}, minimum: 2}}}
 	c.Facts = Facts{
 		ClusterID: 7, ClusterVersion: 6, Role: metasrvpb.Role_ROLE_ADMIN, StateBytes: 1000, KnowsTableBackups: true,
-		Config:       &metasrvpb.ClusterConfig{DropRetentionMs: new(uint64(1)), MinInSyncReplicas: new(uint32(2)), StateQuotaBytes: new(uint64(1 << 28))},
+		Config: &metasrvpb.ClusterConfig{
+			DropRetentionMs: new(uint64(1)), MinInSyncReplicas: new(uint32(2)), StateQuotaBytes: new(uint64(1 << 28)), EligibleLeaderReplicas: new(true),
+		},
 		Backups:      &metasrvpb.GetBackupStatusResponse{Store: "/b", Backups: []*metasrvpb.BackupFile{{}}},
 		BackupOffers: map[string]BackupOffer{"v1": {Offered: true}},
 	}
@@ -165,7 +167,7 @@ func TestItemsAndPlans(t *testing.T) {
 		},
 		"an old cluster version": {
 			change: func(c *cluster) { c.ClusterVersion = 3; c.Config = nil; c.tables[0].backupAge = 3 * day },
-			states: "drop-retention=open quota=open min-in-sync-replicas=open row-backups=unknown",
+			states: "drop-retention=open quota=open min-in-sync-replicas=open eligible-leader-replicas=open row-backups=unknown",
 		},
 		"unreadable tables": {
 			change: func(c *cluster) { c.useDefaults(); c.ProtectionError = errors.New("timeout") },
