@@ -81,9 +81,17 @@ func NodeTakenOver(t Takeover) Problem {
 	case t.Second.Runs && t.First.Runs:
 		advice = "Stop " + second + " for good"
 	case t.Second.Runs:
-		advice = "Stop " + second + " for good, and start " + first + " with its data folder"
+		advice = "If the folder at " + t.First.Addr + " still exists, stop " + second + " for good, and start a process with that folder"
 	}
-	return p.run(advice+". Then wait for the regions", cmdAwaitCatchUp)
+	return p.run(advice+". Then wait for the regions", cmdAwaitCatchUp).recoverUnlessRunning(t.First)
+}
+
+// recoverUnlessRunning adds the step for the case that the folder of c is lost.
+func (p Problem) recoverUnlessRunning(c Contender) Problem {
+	if c.Runs {
+		return p
+	}
+	return p.inspect("If the folder at "+c.Addr+" is lost for good, see what going on without it would lose", "metactl region recover "+c.LastReplica.String())
 }
 
 // moveBeforeReturn adds the steps for a takeover in which regions need both processes.
@@ -94,6 +102,6 @@ func (p Problem) moveBeforeReturn(t Takeover, first, second string) Problem {
 	}
 	return p.move("To move such a region away, one at a time", Move{t.Second.LastReplica, t.Node}).
 		advise("When none is left, stop "+second+", and start "+first).
-		inspect("If the folder at "+t.Second.Addr+" is lost for good, see what going on without it would lose",
-			"metactl region recover "+t.Second.LastReplica.String())
+		recoverUnlessRunning(t.First).
+		recoverUnlessRunning(t.Second)
 }

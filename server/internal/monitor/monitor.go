@@ -87,11 +87,12 @@ type Sources struct {
 // cluster-wide problems.
 type Monitor struct {
 	Sources
-	member    Member
-	startedAt time.Time
-	serving   atomic.Bool
-	health    healthCache
-	foreign   foreignNodes
+	member       Member
+	startedAt    time.Time
+	serving      atomic.Bool
+	lastReplicas lastReplicaCache
+	health       healthCache
+	foreign      foreignNodes
 	// starts has the start times of problems, by source: ownProblems, leaderProblems, the details
 	// of Status, and ClusterStats.
 	starts struct{ own, leader, details, regions health.StartTimes }

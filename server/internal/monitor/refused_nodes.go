@@ -17,7 +17,7 @@ const maxCheckedTakeovers = 8
 
 // readRefusals reads the refused processes, and the takeovers whose first process wants its id back
 // or still has replicas. It needs s.nodes.
-func readRefusals(ctx context.Context, s *snapshot, t *member.Term) {
+func (m *Monitor) readRefusals(ctx context.Context, s *snapshot, t *member.Term) {
 	s.refusals = t.Tracker.Refusals(s.now)
 	changed := s.nodesWhere(func(n heartbeat.NodeStatus) bool { return len(n.Record.GetEarlierStorages()) > 0 })
 	if len(changed) == 0 {
@@ -32,7 +32,7 @@ func readRefusals(ctx context.Context, s *snapshot, t *member.Term) {
 			if len(s.takeovers) == maxCheckedTakeovers {
 				return
 			}
-			if takeover, found := findTakeover(ctx, index, n, storage, s.refusals); found {
+			if takeover, found := m.findTakeover(ctx, index, n, storage, s.refusals); found {
 				s.takeovers = append(s.takeovers, takeover)
 			}
 		}
@@ -41,7 +41,7 @@ func readRefusals(ctx context.Context, s *snapshot, t *member.Term) {
 
 // findTakeover returns the takeover that has displaced an earlier storage of n, if it still
 // matters.
-func findTakeover(
+func (m *Monitor) findTakeover(
 	ctx context.Context, index *observed.Index, n heartbeat.NodeStatus, storage *storagepb.StorageRecord, refusals []heartbeat.Refusal,
 ) (_ health.Takeover, found bool) {
 	first := health.Contender{Addr: storage.GetAddr()}
@@ -56,9 +56,9 @@ func findTakeover(
 		return health.Takeover{}, false
 	}
 	var err error
-	first.LastReplica, err = index.LastCompleteReplica(ctx, n.ID, storage.GetGeneration())
+	first.LastReplica, err = m.lastReplicas.find(ctx, index, folder{n.ID, storage.GetGeneration()})
 	if err == nil {
-		second.LastReplica, err = index.LastCompleteReplica(ctx, n.ID, n.Record.GetStorageGeneration())
+		second.LastReplica, err = m.lastReplicas.find(ctx, index, folder{n.ID, n.Record.GetStorageGeneration()})
 	}
 	return health.Takeover{Node: n.ID, First: first, Second: second}, err == nil // ClusterStats reports the error
 }

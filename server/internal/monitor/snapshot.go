@@ -164,7 +164,7 @@ func (m *Monitor) readCluster(ctx context.Context, s *snapshot, t *member.Term) 
 	if t != nil {
 		m.readTerm(ctx, s, t)
 		m.readNodes(s, t)
-		readRefusals(ctx, s, t)
+		m.readRefusals(ctx, s, t)
 		readReplicas(s, t.Tracker)
 	}
 }
