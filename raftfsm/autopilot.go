@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/memberid"
 	"github.com/metasrv/metasrv/internal/sleep"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	"github.com/metasrv/metasrv/raftfsm/machine"
@@ -53,7 +54,9 @@ func (a Autopilot) chooseRemoval(r roster) (chosen Member, found bool) {
 	for _, m := range r.members {
 		isReplaced := voters > a.ExpectedMembers
 		if !m.Voter {
-			isReplaced = slices.Contains(r.joining, m.Record.GetId()) && voters-silentVoters >= a.ExpectedMembers
+			// An operator may add a member long before it starts.
+			joinsByItself := memberid.Name(m.Record.GetId()) != m.Record.GetId()
+			isReplaced = joinsByItself && slices.Contains(r.joining, m.Record.GetId()) && voters-silentVoters >= a.ExpectedMembers
 		}
 		if isReplaced && a.isDead(r, m) && m.Silent > chosen.Silent {
 			chosen = m

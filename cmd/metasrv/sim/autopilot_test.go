@@ -124,14 +124,14 @@ func TestDeadVoterStaysWithoutTheSetting(t *testing.T) {
 
 func TestMachineThatDiesBeforeItsPromotionIsRemoved(t *testing.T) {
 	inAutopilotCluster(t, 3, func(t *testing.T, c *autoCluster, cl *client.Client) {
-		for id, promote := range map[string]bool{"joining": true, "standby": false} {
-			_, err := cl.Maintenance().AddMember(t.Context(), &metasrvpb.AddMemberRequest{Id: id, RaftAddr: id + ":2", Promote: promote})
+		for _, id := range []string{raftfsm.NewMemberID("joining"), "not-started"} {
+			_, err := cl.Maintenance().AddMember(t.Context(), &metasrvpb.AddMemberRequest{Id: id, RaftAddr: id + ":2", Promote: true})
 			c.check(err)
 		}
 		time.Sleep(time.Minute)
 		members := c.node(c.leader()).Members()
-		if len(members) != 4 || members[3].Record.GetId() != "standby" {
-			t.Errorf("the members are %v, want the voters and the standby", members)
+		if len(members) != 4 || members[3].Record.GetId() != "not-started" {
+			t.Errorf("the members are %v, want the voters and the member that an operator has added", members)
 		}
 	})
 }
