@@ -1,6 +1,7 @@
 package moves
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -27,7 +28,7 @@ func (s *clusterSnapshot) drainSpec(r *metasrvpb.DrainNode) (*storagepb.Procedur
 	case heartbeat.RoleOf(record) != metasrvpb.NodeRole_NODE_ROLE_DATANODE:
 		return nil, metasrv.InvalidArgument("node_id", "node %d is a frontend, which has no replicas", id)
 	}
-	if err := s.checkDrainHasCopySource(id); err != nil {
+	if err := cmp.Or(s.checkDrainHasCopySource(id), s.checkStoreKeepsANode(record)); err != nil {
 		return nil, err
 	}
 	return &storagepb.ProcedureSpec{Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE, NodeId: uint64(id)}, s.checkDrainable(id)

@@ -13,7 +13,9 @@ import (
 	"testing"
 	"time"
 
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
 func reserveStop(holder string, nodes ...uint64) *metasrvpb.ReserveStopRequest {
@@ -210,5 +212,35 @@ func TestRemovalThatLeavesEnoughReplicasIgnoresAReservedStop(t *testing.T) {
 		c.wantVerdict(reserveStop("a", followers[0].id), "")
 		c.run(remove(region, followers[1].id))
 		c.wantRefused(remove(region, c.leaderOf(region).id), precondition("LAST_REPLICA"))
+	})
+}
+
+func TestDrainLeavesASharedStoreANodeBesideAReservedStop(t *testing.T) {
+	runScenario(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
+		nodes := c.joinShared(3)
+		c.sharedTable("t", 3)
+		c.awaitSharedWrites()
+		c.wantVerdict(&metasrvpb.ReserveStopRequest{NodeIds: []uint64{nodes[0].id}, Holder: "a", DurationMs: 3_600_000}, "")
+		c.run(drain(nodes[1].id))
+		c.wantRefused(drain(nodes[2].id), precondition("LAST_REPLICA"))
+	})
+}
+
+func TestReservationSeesARemovalThatOvertakesIt(t *testing.T) {
+	runScenario(t, 3, noRepairs, func(t *testing.T, c *scenario) {
+		region := c.table("t", 1, 3, twoInSync)[0]
+		_, followers, _ := c.roles(region)
+		overtake := func(_ context.Context, p state.Proposal) {
+			if _, is := p.Payload.(*storagepb.StopReservations); is {
+				c.quorum.executed.Store(nil)
+				remove := &storagepb.RemoveReplica{ReplicaId: followers[1].replicaID(region)}
+				c.propose(region, &storagepb.RegionChange{Change: &storagepb.RegionChange_RemoveReplica{RemoveReplica: remove}})
+			}
+		}
+		c.quorum.executed.Store(&overtake)
+		c.wantVerdict(reserveStop("a", followers[0].id), "below the minimum")
+		if r := c.status(followers[0]).GetStopReservation(); r != nil {
+			t.Errorf("the refused stop is reserved: %v", r)
+		}
 	})
 }

@@ -3,6 +3,7 @@ package membercmd
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -122,6 +123,7 @@ Removals that would endanger the cluster are refused:
 A metasrv leader hands over before it is removed. If a majority is lost already, see: metasrv recover --help`,
 		func(ctx context.Context, c *client.Client, id string) error {
 			req.Id = id
+			warning := removalWarning(ctx, c, id)
 			resp, err := c.Maintenance().RemoveMember(ctx, req)
 			if err == nil || errors.Is(err, metasrv.ErrMemberNotFound) {
 				warnOfMemberNamed(ctx, env, c, id)
@@ -129,7 +131,9 @@ A metasrv leader hands over before it is removed. If a majority is lost already,
 			if err != nil {
 				return err
 			}
-			warnOfNoSpareVoter(ctx, env, c)
+			if warning != "" {
+				env.Err.Printf("%s\n", warning)
+			}
 			return env.PrintResponse(resp, func(w *output.Printer) {
 				w.Printf("removed member %s (configuration %d)\n", id, resp.ConfigurationIndex)
 			})
@@ -152,23 +156,30 @@ A metasrv leader hands over before it is removed. If a majority is lost already,
 	return cmd
 }
 
-// warnOfNoSpareVoter prints a warning if the next failure or restart of a voter costs the majority.
-func warnOfNoSpareVoter(ctx context.Context, env *ctl.Env, c *client.Client) {
+// removalWarning returns a warning if id is a working voter without which the next failure
+// costs the majority. Otherwise it returns "".
+func removalWarning(ctx context.Context, c *client.Client, id string) string {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	resp, err := membersFromLeader(ctx, c, nil)
+	resp, _ := membersFromLeader(ctx, c, nil) // the warning is optional
 	voters, working := 0, 0
+	removesVoter := false
 	for _, m := range resp.GetMembers() {
-		if m.GetVoter() {
+		switch {
+		case !m.GetVoter():
+		case m.GetId() == id:
+			removesVoter = m.GetSilentMs() == 0
+		case m.GetSilentMs() > 0:
 			voters++
-		}
-		if m.GetVoter() && m.GetSilentMs() == 0 {
+		default:
+			voters++
 			working++
 		}
 	}
-	if err == nil && working <= voters/2+1 { // the warning is optional
-		env.Err.Printf("Warning: %d of %d voters work. The next failure or restart of a voter stops metasrv.\n", working, voters)
+	if !removesVoter || working > voters/2+1 {
+		return ""
 	}
+	return fmt.Sprintf("Warning: %d of %d voters work. The next failure or restart of a voter stops metasrv.", working, voters)
 }
 
 // warnOfMemberNamed prints a warning if a removal has left a member with the given name.

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -63,7 +64,10 @@ func (s *Service) tryReserveStop(ctx context.Context, t *member.Term, req *metas
 		return nil, err
 	}
 	verdict, command := plan.Verdict, &storagepb.StopReservations{Version: plan.Current.Version}
+	added := &storagepb.ReleaseStops{NodeIds: slices.Clone(req.NodeIds), MemberIds: slices.Clone(req.MemberIds), Holder: req.Holder}
 	for _, stop := range plan.Current.Stops {
+		added.NodeIds = slices.DeleteFunc(added.NodeIds, func(id uint64) bool { return stop.MemberId == "" && stop.NodeId == id })
+		added.MemberIds = slices.DeleteFunc(added.MemberIds, func(id string) bool { return stop.MemberId == id })
 		if !stops.Names(req, stop) {
 			command.Stops = append(command.Stops, stop)
 		} else if reason := fmt.Sprintf("%q has reserved the same stop", stop.Holder); stop.Holder != req.Holder && !slices.Contains(verdict.Reasons, reason) {
@@ -77,14 +81,35 @@ func (s *Service) tryReserveStop(ctx context.Context, t *member.Term, req *metas
 		stop.Holder, stop.DeadlineMs = req.Holder, uint64(t.Now())+req.DurationMs
 		command.Stops = append(command.Stops, stop)
 	}
-	if len(req.MemberIds) > 0 { // a concurrent removal must see the reservation, or the other way round
-		release, err := s.member.HoldMembers(ctx, members)
-		if err != nil {
-			return nil, err
-		}
-		defer release()
+	if err := s.commitStops(ctx, t, command, members); err != nil || len(added.NodeIds) == 0 {
+		return verdict, err
 	}
-	return verdict, t.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_RESERVE_STOPS, command)
+	return s.recheckNodes(ctx, t, added, verdict)
+}
+
+// commitStops commits reservations while the members have the configuration with the given index.
+// So a concurrent removal of a member sees the reservations, or the other way round.
+func (s *Service) commitStops(ctx context.Context, t *member.Term, command *storagepb.StopReservations, members uint64) error {
+	release, err := s.member.HoldMembers(ctx, members)
+	if err != nil {
+		return err
+	}
+	defer release()
+	return t.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_RESERVE_STOPS, command)
+}
+
+// recheckNodes checks the stop of newly reserved nodes again, because a replica may have been
+// removed before the reservation was committed. It returns verdict, or releases them and says no.
+func (s *Service) recheckNodes(ctx context.Context, t *member.Term, added *storagepb.ReleaseStops, verdict *metasrvpb.StopVerdict) (*metasrvpb.StopVerdict, error) {
+	plan, err := s.monitor.PlanStop(ctx, t, added)
+	if err == nil && plan.Verdict.Ok {
+		return verdict, nil
+	}
+	if err = cmp.Or(err, t.Propose(t.Context(), storagepb.CommandKind_COMMAND_KIND_RELEASE_STOPS, added)); err != nil {
+		return nil, err
+	}
+	plan.Verdict.Reservations = verdict.Reservations
+	return plan.Verdict, nil
 }
 
 // ReleaseStop ends reservations.
