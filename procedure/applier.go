@@ -8,12 +8,13 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
-	"github.com/metasrv/metasrv/router"
 )
 
 const (
 	// Since is the command version that introduced procedures.
 	Since = 2
+	// epochStartsMinVersion is the command version that introduced ElectReplica.log_end.
+	epochStartsMinVersion = 6
 	// decisionMinVersion is the command version that introduced ProcedureSpec.DecisionId.
 	decisionMinVersion = 3
 	// announceAddressesMinVersion is the command version that introduced the AnnounceAddresses
@@ -80,7 +81,7 @@ func minVersionForCreate(cmd *storagepb.CreateProcedure) uint32 {
 // minVersionForStep returns the minimum command version that supports all fields set in cmd.
 func minVersionForStep(cmd *storagepb.StepProcedure) uint32 {
 	if cmd.GetChange().GetElect().GetLogEnd() != nil {
-		return router.EpochStartsMinVersion
+		return epochStartsMinVersion
 	}
 	if watermark.NeedsMinVersion(cmd.GetChange()) {
 		return watermark.MinVersion

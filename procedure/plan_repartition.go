@@ -150,7 +150,7 @@ func (p repartitionPlan) isAbsent(source View, r *storagepb.ReplicaRecord) bool 
 		return false
 	}
 	node := source.Node(metasrv.NodeID(r.NodeId))
-	return !r.InSync || !node.Live && !node.Unheard || source.Lost(r) || source.Report(r).Missing
+	return !r.CountsAsInSync() || !node.Live && !node.Unheard || source.Lost(r) || source.Report(r).Missing
 }
 
 // whyHopeless returns why the procedure should stop waiting for r, so that repair can replace it.
@@ -167,7 +167,7 @@ func (p repartitionPlan) whyHopeless(source View, r *storagepb.ReplicaRecord) st
 		return fmt.Sprintf("node %d, which has a replica of region %s, is down", r.NodeId, id)
 	case source.Lost(r) || report.Missing:
 		return fmt.Sprintf("node %d doesn't have its replica of region %s", r.NodeId, id)
-	case !r.InSync:
+	case !r.CountsAsInSync():
 		return report.Fault
 	}
 	return ""
@@ -183,7 +183,7 @@ func awaitedHeartbeat(source View, r *storagepb.ReplicaRecord) string {
 
 // awaitedCopy returns what the node of r must do before the sources are sealed, or "".
 func (p repartitionPlan) awaitedCopy(source View, r *storagepb.ReplicaRecord) string {
-	if !r.InSync || !source.Serves(r) {
+	if !r.CountsAsInSync() || !source.Serves(r) {
 		id, leader := metasrv.RegionID(source.Region.RegionId), planContext{region: source.Region}.leader()
 		if leader == nil || !source.Serves(leader) {
 			return fmt.Sprintf("region %s to have a leader", id)

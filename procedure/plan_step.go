@@ -123,7 +123,7 @@ func (p planContext) awaitDemotion() Decision {
 
 func (p planContext) electReplicaChange(r *storagepb.ReplicaRecord) *storagepb.RegionChange {
 	elect := &storagepb.ElectReplica{ReplicaId: r.ReplicaId}
-	if p.view.RecordsEpochStarts && !p.isLeader(r) {
+	if p.view.RecordsEpochStarts {
 		report := p.view.Report(r)
 		elect.LogEnd = &storagepb.LogEnd{Epoch: report.LogEpoch, Sequence: report.LogSequence}
 	}

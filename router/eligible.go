@@ -38,10 +38,6 @@ func (s syncState) storeIn(r *storagepb.ReplicaRecord) {
 	r.Eligible = s == eligible
 }
 
-// CountsAsInSync reports whether r counts towards the minimum of in-sync replicas. Unlike
-// r.InSync, it is false for an eligible replica.
-func CountsAsInSync(r *storagepb.ReplicaRecord) bool { return syncStateOf(r) == inSync }
-
 // keepsLeaversEligible reports whether the replicas that cmd leaves out can still be elected. That
 // needs a set below its minimum, the cluster's setting, and the ability on all nodes of the region.
 func (r regionChange) keepsLeaversEligible(cmd *storagepb.SetInSync) (bool, error) {

@@ -103,7 +103,7 @@ func (b *Builder) regionRoute(r *storagepb.RegionRecord, rule *partition.Partiti
 // always hidden. Out-of-sync followers are hidden only if the table is PUBLIC, because a table
 // being created has no in-sync set.
 func isVisibleToClients(region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord, public bool) bool {
-	return !replica.Learner && (!public || CountsAsInSync(replica) || replica.ReplicaId == region.LeaderReplicaId)
+	return !replica.Learner && (!public || replica.CountsAsInSync() || replica.ReplicaId == region.LeaderReplicaId)
 }
 
 // peerIndex returns the index of a node in Peers, and adds the node if necessary.

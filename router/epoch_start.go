@@ -23,7 +23,20 @@ func CommonPrefix(v state.View, region *storagepb.RegionRecord, a, b succession.
 	if a.Epoch == b.Epoch {
 		return shorter
 	}
-	return KeptPrefix(v, region, succession.LogPosition{Epoch: min(a.Epoch, b.Epoch), Sequence: shorter})
+	older := min(a.Epoch, b.Epoch)
+	if !slices.ContainsFunc(startsOf(v, region), func(s *storagepb.EpochStart) bool { return s.LeaderEpoch > older }) {
+		return 0 // an earlier release has made the election
+	}
+	return KeptPrefix(v, region, succession.LogPosition{Epoch: older, Sequence: shorter})
+}
+
+// startsOf returns the recorded starts of epochs: those of elections, and then those of forks.
+func startsOf(v state.View, region *storagepb.RegionRecord) []*storagepb.EpochStart {
+	starts := slices.Clip(region.GetEpochStarts())
+	for _, fork := range forksOf(v, metasrv.RegionID(region.GetRegionId())) {
+		starts = append(starts, &storagepb.EpochStart{LeaderEpoch: fork.LeaderEpoch, LogSequence: fork.LogSequence})
+	}
+	return starts
 }
 
 // KeptPrefix returns a lower bound for the number of entries of a log that all later leaders of
@@ -35,14 +48,9 @@ func KeptPrefix(v state.View, region *storagepb.RegionRecord, log succession.Log
 		return 0
 	}
 	kept := log.Sequence
-	for _, start := range starts {
+	for _, start := range startsOf(v, region) {
 		if start.LeaderEpoch > log.Epoch {
 			kept = min(kept, start.LogSequence)
-		}
-	}
-	for _, fork := range forksOf(v, metasrv.RegionID(region.GetRegionId())) {
-		if fork.LeaderEpoch > log.Epoch {
-			kept = min(kept, fork.LogSequence)
 		}
 	}
 	return kept

@@ -55,6 +55,13 @@ func TestCommonPrefixIsALowerBound(t *testing.T) {
 	})
 }
 
+func TestElectionOfAnEarlierReleaseLeavesNoKnownPrefix(t *testing.T) {
+	a, b := succession.LogPosition{Epoch: 1, Sequence: 100}, succession.LogPosition{Epoch: 2, Sequence: 100}
+	if n := CommonPrefix(withoutForks{}, &storagepb.RegionRecord{LeaderEpoch: 2}, a, b); n != 0 {
+		t.Errorf("%d entries count as common", n)
+	}
+}
+
 func TestRecoveryOfAnEarlierReleaseKeepsNoKnownPrefix(t *testing.T) {
 	region := &storagepb.RegionRecord{RecoveredEpoch: 2, EpochStarts: []*storagepb.EpochStart{{LeaderEpoch: 3, LogSequence: 50}}}
 	if n := KeptPrefix(withoutForks{}, region, succession.LogPosition{Epoch: 1, Sequence: 70}); n != 0 {

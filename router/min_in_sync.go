@@ -55,7 +55,7 @@ func minInSyncOf(route *storagepb.RouteRecord) MinInSync {
 // CountInSync returns the size of a region's in-sync set.
 func CountInSync(region *storagepb.RegionRecord) (n uint32) {
 	for _, r := range region.GetReplicas() {
-		if CountsAsInSync(r) {
+		if r.CountsAsInSync() {
 			n++
 		}
 	}

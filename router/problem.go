@@ -175,7 +175,7 @@ func (h Health) isHealthy(route *storagepb.RouteRecord, region *storagepb.Region
 	}
 	isLed := false
 	for _, r := range region.Replicas {
-		if !CountsAsInSync(r) || r.Learner || h.Condition(r) != Reachable {
+		if !r.CountsAsInSync() || r.Learner || h.Condition(r) != Reachable {
 			return false
 		}
 		isLed = isLed || r.ReplicaId == region.LeaderReplicaId
@@ -207,7 +207,7 @@ func (p *problemList) checkFollower(r *storagepb.ReplicaRecord) {
 		p.add("node %d has replica %d with fewer writes than before: its disk was set back to an earlier state", r.NodeId, r.ReplicaId)
 	case c == Opening:
 		p.add("node %d has not opened replica %d yet%s", r.NodeId, r.ReplicaId, p.instructionErrorSuffix(r))
-	case c == Absent && CountsAsInSync(r):
+	case c == Absent && r.CountsAsInSync():
 		p.add("node %d doesn't have replica %d, which is in sync%s", r.NodeId, r.ReplicaId, p.instructionErrorSuffix(r))
 	case c == Absent:
 		p.add("node %d doesn't have replica %d%s", r.NodeId, r.ReplicaId, p.instructionErrorSuffix(r))

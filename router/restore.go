@@ -161,6 +161,9 @@ func (r *tableRestore) assignLeaders() (changed bool) {
 		region.LeaderEpoch, region.ConfVersion = max(region.LeaderEpoch, next.LeaderEpoch+1), max(region.ConfVersion, next.ConfVersion)+1
 		region.LeaderReplicaId, region.Replicas = next.LeaderReplicaId, next.Replicas
 		watermark.Raise(region, watermark.Of(next))
+		if r.tx.ClusterVersion() >= EpochStartsMinVersion { // the elections since the backup are unknown
+			region.EpochStarts = []*storagepb.EpochStart{{LeaderEpoch: region.LeaderEpoch}}
+		}
 		compared = append(compared, &storagepb.RegionRecord{RegionId: next.RegionId, ConfVersion: next.ConfVersion})
 		if len(region.Replicas) < int(factor) {
 			pinReplicationFactor(r.tx, r.Route, factor) // repair ignores a factor that is only implied

@@ -115,7 +115,6 @@ func clearLeaders(tx state.Tx, route, backup *storagepb.RouteRecord) {
 func clearLeader(region *storagepb.RegionRecord) {
 	region.LeaderReplicaId, region.Demoting, region.Lineage = 0, false, SettledLineage(region.Lineage)
 	watermark.Clear(region)
-	region.EpochStarts = nil
 	for _, replica := range region.Replicas {
 		outOfSync.storeIn(replica)
 	}

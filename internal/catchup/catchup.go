@@ -112,7 +112,7 @@ func (k *check) whyBehind(route *storagepb.RouteRecord, region *storagepb.Region
 		}
 	case missing:
 		return "the replica is missing on this disk, and has not been rebuilt yet"
-	case !router.CountsAsInSync(own):
+	case !own.CountsAsInSync():
 		return fmt.Sprintf("the replica is not in sync with its leader on node %d", leader)
 	case leader == k.node.ID:
 		if !c.HasActiveLeader(region) {

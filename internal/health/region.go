@@ -55,7 +55,11 @@ func RegionsUnwritable(n uint64, r *metasrvpb.RegionRemedy) Problem {
 // nodeDataNeeded is as in RegionsUnderReplicated.
 func RegionsReadOnly(n uint64, r *metasrvpb.RegionRemedy, nodeDataNeeded bool) Problem {
 	keepDisk := nodeDataNeeded || r.GetStep() == metasrvpb.RegionStep_REGION_STEP_MEND_DISK // a drain would prolong the outage
-	return rowOf(kindRegionsReadOnly).problem("%s %s below the minimum of in-sync replicas, so writes are refused", plural.Count(n, "region"), isOrAre(n)).
+	effect := "writes are refused"
+	if r.GetReadsMayFail() {
+		effect += ", and reads may be too"
+	}
+	return rowOf(kindRegionsReadOnly).problem("%s %s below the minimum of in-sync replicas, so %s", plural.Count(n, "region"), isOrAre(n), effect).
 		outageOf(r.GetTables()).
 		withRemedy(r, n, keepDisk).
 		acceptFewerCopies(r)

@@ -240,7 +240,7 @@ func (k *nodeCheck) costFor(route *storagepb.RouteRecord, region *storagepb.Regi
 	}
 	blocked := uint32(0) // they store writes, but can't take over
 	for _, r := range region.Replicas {
-		works := router.CountsAsInSync(r) && k.stays(r.NodeId) && c.ElectionCondition(region)(r) == router.Reachable
+		works := r.CountsAsInSync() && k.stays(r.NodeId) && c.ElectionCondition(region)(r) == router.Reachable
 		if cause := c.Fault(region, r).Cause; works && !k.leaving[r.ReplicaId] && (cause == 0 || cause == nodehealth.StorageSlow) {
 			left++
 			if c.IsBlocked(r) {

@@ -159,7 +159,7 @@ func (f *Loop) planLeaderReplacement(p *planner, route *storagepb.RouteRecord, r
 		f.allowLeases(id) // the leader may have recovered while a follower is still missing
 		return plannedElection{}, false
 	}
-	t := plannedElection{node: node, newLeaderNode: node, change: reelectLeader(region)}
+	t := plannedElection{node: node, newLeaderNode: node, change: reelectLeader(p.Cluster, region, leader)}
 	if gone {
 		var ok bool
 		if t, _, ok = p.planElection(route, region); !ok {
@@ -178,10 +178,11 @@ func (f *Loop) planLeaderReplacement(p *planner, route *storagepb.RouteRecord, r
 
 // reelectLeader returns a change that re-elects the region's current leader, and so cancels a
 // leader transfer.
-func reelectLeader(region *storagepb.RegionRecord) *storagepb.RegionChange {
+func reelectLeader(c *observed.Cluster, region *storagepb.RegionRecord, leader *storagepb.ReplicaRecord) *storagepb.RegionChange {
+	elect := &storagepb.ElectReplica{ReplicaId: region.GetLeaderReplicaId(), LogEnd: reportedLogEnd(c, region, leader)}
 	return &storagepb.RegionChange{
 		RegionId: region.GetRegionId(), LeaderEpoch: region.GetLeaderEpoch(), ConfVersion: region.GetConfVersion(),
-		Change: &storagepb.RegionChange_Elect{Elect: &storagepb.ElectReplica{ReplicaId: region.GetLeaderReplicaId()}},
+		Change: &storagepb.RegionChange_Elect{Elect: elect},
 	}
 }
 

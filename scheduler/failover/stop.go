@@ -182,7 +182,7 @@ func (s *stopPlan) planDeparture(region *storagepb.RegionRecord, own *storagepb.
 		allowed, stopping := s.stopping[observed.LeaderNode(region)]
 		return waits && stopping && !allowed // its successor will take the follower out
 	}
-	if !router.CountsAsInSync(own) {
+	if !own.CountsAsInSync() {
 		report, listed := s.Tracker.Region(observed.LeaderNode(region), metasrv.RegionID(region.GetRegionId()), metasrv.ReplicaID(leader.GetReplicaId()))
 		if waits = !listed || report.ConfVersion < region.GetConfVersion(); waits {
 			s.departing++

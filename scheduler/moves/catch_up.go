@@ -11,7 +11,6 @@ import (
 	"github.com/metasrv/metasrv/internal/nodehealth"
 	"github.com/metasrv/metasrv/internal/timers"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
-	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
@@ -79,7 +78,7 @@ func (d *Loop) stuckReason(obs *clusterSnapshot, region *storagepb.RegionRecord,
 	heldBack := !isNew && obs.IsHeldBack(region, r)
 	separated := !isNew && obs.IsSeparated(region, r)
 	mayWait := queued || separated || heldBack && obs.countCopies(region) > 1
-	if router.CountsAsInSync(r) || mayWait || !obs.Node(node).Live || leader == nil || obs.IsBlocked(r) || !obs.canCopyFrom(region, leader) {
+	if r.CountsAsInSync() || mayWait || !obs.Node(node).Live || leader == nil || obs.IsBlocked(r) || !obs.canCopyFrom(region, leader) {
 		delete(d.catchUps, id) // the replica is in sync, is on probation, or can't copy rows now
 		return ""
 	}

@@ -82,7 +82,7 @@ func (d *Loop) defectOf(obs *clusterSnapshot, region *storagepb.RegionRecord, r 
 		}
 		return defect{replica: r, damaged: true, dueIn: wait, reason: damage}
 	}
-	if lack := obs.lackOfRoom(r); lack.LacksRoom() && !router.CountsAsInSync(r) {
+	if lack := obs.lackOfRoom(r); lack.LacksRoom() && !r.CountsAsInSync() {
 		f := defect{replica: r, reason: describeLackOfRoom(lack)}
 		// The stale rows give way to their own replacement only while the region can spare them.
 		f.damaged = lack.FitsInPlace && obs.countCopies(region) >= minCopiesToRebuildInPlace
@@ -94,12 +94,12 @@ func (d *Loop) defectOf(obs *clusterSnapshot, region *storagepb.RegionRecord, r 
 	f := defect{replica: r}
 	if fault := obs.Fault(region, r); fault.Suspect {
 		f.reason, f.dueIn = fault.String(), max(0, d.repairDelay()-d.faultDuration(fault))
-		f.damaged = f.dueIn == 0 && fault.Cause == nodehealth.StorageFails && fault.Replica != 0 && !r.InSync
+		f.damaged = f.dueIn == 0 && fault.Cause == nodehealth.StorageFails && fault.Replica != 0 && !r.CountsAsInSync()
 	}
 	if r.ReplicaId == region.LeaderReplicaId {
 		f.dueIn = max(f.dueIn, d.blockedTargets.Wait(metasrv.RegionID(region.RegionId), obs.Now))
 	}
-	if !router.CountsAsInSync(r) && obs.usesRegionLeases(observed.LeaderNode(region)) {
+	if !r.CountsAsInSync() && obs.usesRegionLeases(observed.LeaderNode(region)) {
 		if stuck := d.stuckReason(obs, region, r, false); stuck != "" {
 			_, reported := d.Tracker.Region(node, metasrv.RegionID(region.RegionId), metasrv.ReplicaID(r.ReplicaId))
 			f.reason, f.dueIn, f.gone = stuck, 0, !reported
@@ -132,7 +132,7 @@ func (s *clusterSnapshot) countCopies(region *storagepb.RegionRecord) (copies in
 
 // isCopy reports whether r counts for countCopies.
 func (s *clusterSnapshot) isCopy(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) bool {
-	return router.CountsAsInSync(r) && s.Condition(r).MayLead() && !s.Fault(region, r).BlocksRequests()
+	return r.CountsAsInSync() && s.Condition(r).MayLead() && !s.Fault(region, r).BlocksRequests()
 }
 
 // isUrgent reports whether region has only one copy, or too few for writes.

@@ -22,9 +22,10 @@ func (repartitionPlanner) plan(d *Loop, obs *clusterSnapshot, r *storagepb.Proce
 	if err != nil {
 		return nil, err
 	}
+	copies := r.Step == metasrvpb.ProcedureStep_PROCEDURE_STEP_COPY && r.Spec.Kind != metasrvpb.ProcedureKind_PROCEDURE_KIND_TRUNCATE_TABLE
 	for _, source := range v.Regions {
 		for _, replica := range source.Region.Replicas {
-			if !replica.InSync && r.Step == metasrvpb.ProcedureStep_PROCEDURE_STEP_COPY && r.Spec.Kind != metasrvpb.ProcedureKind_PROCEDURE_KIND_TRUNCATE_TABLE {
+			if copies && !replica.CountsAsInSync() {
 				v.Obstacle = cmp.Or(v.Obstacle, d.stuckReason(obs, source.Region, replica, false))
 			}
 		}

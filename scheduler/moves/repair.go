@@ -174,7 +174,7 @@ func (d *Loop) repairSpec(obs *clusterSnapshot, route *storagepb.RouteRecord, re
 func (d *Loop) newRepairRequest(obs *clusterSnapshot, route *storagepb.RouteRecord, region *storagepb.RegionRecord) *repairRequest {
 	request := &repairRequest{urgent: obs.isUrgent(route, region)}
 	for _, r := range region.Replicas {
-		if n, silent := d.repairScan.silentNodes[metasrv.NodeID(r.NodeId)]; (!silent || n.dueIn > 0) && !obs.HasStorageChanged(r) && router.CountsAsInSync(r) {
+		if n, silent := d.repairScan.silentNodes[metasrv.NodeID(r.NodeId)]; (!silent || n.dueIn > 0) && !obs.HasStorageChanged(r) && r.CountsAsInSync() {
 			request.healthyReplicas++
 		}
 	}

@@ -246,7 +246,7 @@ func (s *clusterSnapshot) removeReplicaSpec(r *metasrvpb.RemoveRegionReplica) (*
 		return nil, err
 	}
 	needed := router.Stored(s.View, metasrv.RegionID(region.RegionId).Table()).MinInSync().Replicas
-	if needed > 1 && replica.InSync && s.Condition(replica).MayLead() && s.countCopies(region) <= int(needed) {
+	if needed > 1 && replica.CountsAsInSync() && s.Condition(replica).MayLead() && s.countCopies(region) <= int(needed) {
 		return nil, metasrv.ErrLastReplica.With("region %s would refuse writes, because its table requires %d in-sync replicas; add another one first",
 			metasrv.RegionID(region.RegionId), needed)
 	}

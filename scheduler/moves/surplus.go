@@ -29,7 +29,7 @@ func (s *clusterSnapshot) replicaToRemove(region *storagepb.RegionRecord) *stora
 			return 0
 		case node.Down:
 			return 1
-		case !router.CountsAsInSync(r), s.IsBlocked(r):
+		case !r.CountsAsInSync(), s.IsBlocked(r):
 			return 2
 		case node.Draining, s.checkAbilities(region, r.NodeId) != nil:
 			return 3

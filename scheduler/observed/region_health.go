@@ -24,6 +24,8 @@ type RegionHealthCounter struct {
 	// ReadOnly is how many of the Short regions are below their minimum of in-sync replicas.
 	ReadOnly    uint64
 	ForReadOnly remedies
+	// ReadsMayFail is true if one of the ReadOnly regions has an eligible replica.
+	ReadsMayFail bool
 
 	cluster *Cluster
 	// failoverPaused is true if failover is paused.
@@ -66,6 +68,7 @@ func (u *RegionHealthCounter) Add(route *storagepb.RouteRecord) {
 			}
 			if isReadOnly {
 				u.ReadOnly++
+				u.ReadsMayFail = u.ReadsMayFail || slices.ContainsFunc(region.GetReplicas(), (*storagepb.ReplicaRecord).GetEligible)
 				u.addReplicationSteps(u.ForReadOnly, region, wanted)
 			}
 			continue
@@ -109,7 +112,7 @@ func minIgnoringUnknown(a, b int) int {
 func (u *RegionHealthCounter) countAvailableInSync(region *storagepb.RegionRecord) int {
 	n := 0
 	for _, r := range region.GetReplicas() {
-		if router.CountsAsInSync(r) && u.canLead(region, r) {
+		if r.CountsAsInSync() && u.canLead(region, r) {
 			n++
 		}
 	}

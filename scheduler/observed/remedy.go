@@ -121,7 +121,7 @@ func (u *RegionHealthCounter) addRecoverySteps(m remedies, region *storagepb.Reg
 // more healthy replicas.
 func (u *RegionHealthCounter) addReplicationSteps(m remedies, region *storagepb.RegionRecord, wanted int) {
 	for _, r := range region.GetReplicas() {
-		if (!router.CountsAsInSync(r) || !u.canLead(region, r)) && !u.cluster.IsBlocked(r) {
+		if (!r.CountsAsInSync() || !u.canLead(region, r)) && !u.cluster.IsBlocked(r) {
 			m.add(region, u.remedyFor(region, r))
 		}
 	}

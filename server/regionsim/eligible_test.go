@@ -125,7 +125,7 @@ func TestLeaderCommitsNothingWithoutItsEligibleReplica(t *testing.T) {
 			t.Errorf("a read of the write that only the leader has: %v", err)
 		}
 		c.awaitProblem("is not in sync but eligible", "reads may fail too")
-		c.awaitStatus("1 region is below the minimum of in-sync replicas", "Start node")
+		c.awaitStatus("1 region is below the minimum of in-sync replicas", "reads may be too", "Start node")
 
 		c.alter("t", schema.SetMinInSync(1))
 		c.awaitWrites(b.region)
@@ -234,4 +234,27 @@ func TestNoReplicaIsEligibleWithoutTheSettingOrTheAbility(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestEligibleReplicaWithFailingFilesIsRebuiltInPlace(t *testing.T) {
+	runShrinking(t, 2, repairing, func(_ *testing.T, c *scenario) {
+		c.configure(setEligibleReplicas(true))
+		region := c.table("t", 1, 2, twoInSync)[0]
+		_, followers, _ := c.roles(region)
+		broken := followers[0].replicaID(region)
+		followers[0].suffer(filesFail, region)
+		c.awaitEligible(region, followers[0])
+		c.within(5*time.Minute, "the replica is replaced", func() bool { return followers[0].replicaID(region) != broken })
+	})
+}
+
+func TestTruncationGoesOnWithoutAStuckEligibleReplica(t *testing.T) {
+	runShrinking(t, 2, noRepairs, func(_ *testing.T, c *scenario) {
+		c.configure(setEligibleReplicas(true))
+		region := c.table("t", 1, 2, twoInSync)[0]
+		_, followers, _ := c.roles(region)
+		followers[0].change(func() { followers[0].stalled = true })
+		c.awaitEligible(region, followers[0])
+		c.run(truncate("t"))
+	})
 }

@@ -189,3 +189,28 @@ func TestPreviewSaysThatTheLossIsUnknown(t *testing.T) {
 		}
 	})
 }
+
+// The restore goes on without the only complete replica, which returns later.
+func TestPreviewComparesLogsAcrossARestore(t *testing.T) {
+	runShrinking(t, 2, noRepairs, func(t *testing.T, c *scenario) {
+		region := c.table("t", 1, 2)[0]
+		first, followers, _ := c.roles(region)
+		second := followers[0]
+		backup := c.backUp()
+		time.Sleep(imageAge)
+		second.kill()
+		time.Sleep(time.Minute)
+		first.kill()
+		c.acceptLoss(region)
+		c.restore(backup, time.Second)
+		second.start()
+		time.Sleep(defaults.downAfter + lease)
+		c.confirm(true)
+		c.eventually("the survivor writes", func() bool { return countMissing(region, second, first) > 10 })
+		c.bringDownAfterReport(region, second)
+		first.start()
+		if preview, lost := c.awaitPreview(region, first), countMissing(region, second, first); preview.GetLostWrites() < lost {
+			t.Errorf("the preview is %v, but %d writes are lost", preview, lost)
+		}
+	})
+}

@@ -177,6 +177,9 @@ func (s *sender) newRequest(ctx context.Context, after, limit uint64) (*datanode
 		Outcomes: outcomes.AfterLastGap(unsent), LeaderPrevails: !s.InSync, Build: r.s.build.name,
 		ReplicatedSequence: new(r.retention.replicatedSeq.Load()),
 	}
+	if !s.InSync { // while an eligible replica is down, a new leader commits nothing itself
+		request.CommittedSequence = max(s.Committed, r.committed.Load())
+	}
 	if unsent != request.Outcomes {
 		request.OutcomesWithGaps = unsent
 	}

@@ -2900,6 +2900,8 @@ type RegionRemedy struct {
 	Tables *NameSample `protobuf:"bytes,11,opt,name=tables,proto3,oneof" json:"tables,omitempty"`
 	// For REGION_STEP_START_NODE: set if all datanodes to start are in StatsResponse.silent_zones.
 	InSilentZones *bool `protobuf:"varint,12,opt,name=in_silent_zones,json=inSilentZones,proto3,oneof" json:"in_silent_zones,omitempty"`
+	// Set for regions below their minimum of in-sync replicas, if one of them has an eligible replica.
+	ReadsMayFail  *bool `protobuf:"varint,50,opt,name=reads_may_fail,json=readsMayFail,proto3,oneof" json:"reads_may_fail,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3014,6 +3016,13 @@ func (x *RegionRemedy) GetTables() *NameSample {
 func (x *RegionRemedy) GetInSilentZones() bool {
 	if x != nil && x.InSilentZones != nil {
 		return *x.InSilentZones
+	}
+	return false
+}
+
+func (x *RegionRemedy) GetReadsMayFail() bool {
+	if x != nil && x.ReadsMayFail != nil {
+		return *x.ReadsMayFail
 	}
 	return false
 }
@@ -5431,7 +5440,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"durationMs\x127\n" +
 	"\x18assumed_bytes_per_second\x18\x06 \x01(\x04R\x15assumedBytesPerSecond\x12\x1a\n" +
 	"\bobstacle\x18\a \x01(\tR\bobstacle\x12)\n" +
-	"\x10obstacle_command\x18\b \x01(\tR\x0fobstacleCommand\"\xb3\x04\n" +
+	"\x10obstacle_command\x18\b \x01(\tR\x0fobstacleCommand\"\xf1\x04\n" +
 	"\fRegionRemedy\x12*\n" +
 	"\x04step\x18\x01 \x01(\x0e2\x16.metasrv.v1.RegionStepR\x04step\x12\x18\n" +
 	"\aregions\x18\x02 \x01(\x04R\aregions\x12\x1b\n" +
@@ -5445,14 +5454,16 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x05nodes\x18\n" +
 	" \x01(\v2\x16.metasrv.v1.NameSampleH\x03R\x05nodes\x88\x01\x01\x123\n" +
 	"\x06tables\x18\v \x01(\v2\x16.metasrv.v1.NameSampleH\x04R\x06tables\x88\x01\x01\x12+\n" +
-	"\x0fin_silent_zones\x18\f \x01(\bH\x05R\rinSilentZones\x88\x01\x01B\x10\n" +
+	"\x0fin_silent_zones\x18\f \x01(\bH\x05R\rinSilentZones\x88\x01\x01\x12)\n" +
+	"\x0ereads_may_fail\x182 \x01(\bH\x06R\freadsMayFail\x88\x01\x01B\x10\n" +
 	"\x0e_drain_blockedB\f\n" +
 	"\n" +
 	"_no_targetB\x12\n" +
 	"\x10_drained_node_idB\b\n" +
 	"\x06_nodesB\t\n" +
 	"\a_tablesB\x12\n" +
-	"\x10_in_silent_zones\"8\n" +
+	"\x10_in_silent_zonesB\x11\n" +
+	"\x0f_reads_may_fail\"8\n" +
 	"\n" +
 	"NameSample\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12\x14\n" +

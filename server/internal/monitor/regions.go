@@ -42,6 +42,9 @@ func (m *Monitor) countRegions(
 	resp.ShortRemedy = bestRemedy(counter.ForShort, nil, inSilentZone)
 	if counter.ReadOnly > 0 {
 		resp.ReadOnlyRegions, resp.ReadOnlyRemedy = new(counter.ReadOnly), bestRemedy(counter.ForReadOnly, &readOnly.names, inSilentZone)
+		if counter.ReadsMayFail && resp.ReadOnlyRemedy != nil {
+			resp.ReadOnlyRemedy.ReadsMayFail = new(true)
+		}
 	}
 	if counter.Fewest >= 0 {
 		resp.DatanodeFailures = new(uint32(max(0, counter.Fewest-1)))

@@ -174,7 +174,6 @@ func printSurvivors(w *output.Printer, regions []*metasrvpb.RegionRecovery) {
 
 // printReturningWrites names the survivors that have writes which an earlier recovery has given up.
 func printReturningWrites(w *output.Printer, regions []*metasrvpb.RegionRecovery) {
-	separator := "\n"
 	for _, r := range regions {
 		if r.GetReturningWrites() == 0 {
 			continue
@@ -183,8 +182,7 @@ func printReturningWrites(w *output.Printer, regions []*metasrvpb.RegionRecovery
 		if r.Recovered {
 			verb = "brings"
 		}
-		w.Printf("%sIn region %s, node %d %s back up to %s that an earlier recovery has given up.\n",
-			separator, metasrv.RegionID(r.RegionId), r.NodeId, verb, plural.Count(r.GetReturningWrites(), "write"))
-		separator = ""
+		w.Printf("\nIn region %s, node %d %s back up to %s that an earlier recovery has given up.\n",
+			metasrv.RegionID(r.RegionId), r.NodeId, verb, plural.Count(r.GetReturningWrites(), "write"))
 	}
 }

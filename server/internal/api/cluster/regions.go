@@ -190,7 +190,7 @@ func (l *regionLister) fillReplica(out *replicaBuffer, region *storagepb.RegionR
 	node := metasrv.NodeID(r.GetNodeId())
 	out.ReplicaId = r.GetReplicaId()
 	out.Peer = l.Peer(node)
-	out.InSync = router.CountsAsInSync(r)
+	out.InSync = r.CountsAsInSync()
 	out.Eligible = nil
 	if r.GetEligible() {
 		out.Eligible = new(true)
