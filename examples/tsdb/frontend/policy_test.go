@@ -1,6 +1,7 @@
 package frontend_test
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"strings"
@@ -9,7 +10,10 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/column"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/points"
+	"github.com/metasrv/metasrv/examples/tsdb/internal/collision"
+	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 )
 
 // writePolicy sends lines of a retention policy, which must be stored.
@@ -79,6 +83,41 @@ func TestRetentionPolicies(t *testing.T) {
 		s.writePolicy("year", "older v=3 6")
 		s.refusePolicy("year", "older v=4 5")
 		s.expect("SELECT v FROM older ORDER BY v", "1\n3")
+	})
+	run("a refused policy claims no table", func(s *system) {
+		s.createPolicyTable("owned", "")
+		s.writePolicy("", "owned v=1 5")
+		s.refusePolicy("typo", "owned v=2 5")
+		s.writePolicy("", "owned v=3 5")
+		s.expect("SELECT v FROM owned", "3")
+	})
+	run("a refusal names the command that claims the table", func(s *system) {
+		s.createPolicyTable("named", "")
+		var first, second strings.Builder
+		for at := range 100 {
+			fmt.Fprintln(&first, "named v=1", at*1e9)
+			fmt.Fprintln(&second, "named v=2", at*1e9)
+		}
+		s.writePolicy("", first.String())
+		if _, text := s.post("?rp=year", second.String()); !strings.Contains(text, "--set retention_policy=year") || !strings.Contains(text, "dropped=100") {
+			s.t.Error(text)
+		}
+		s.writePolicy("", second.String())
+	})
+	run("the first point of a policy adds a field", func(s *system) {
+		s.exec("CREATE TABLE fields (ts DATETIME PRIMARY KEY, v DOUBLE, w DOUBLE)")
+		s.writePolicy("", "fields v=1 5")
+		s.writePolicy("year", "fields w=2 5")
+		s.expect("SELECT v, w FROM fields", "1|2")
+	})
+	run("an old point doesn't affect the later points of its request", func(s *system) {
+		s.exec("CREATE TABLE bound (ts DATETIME PRIMARY KEY, v DOUBLE, w DOUBLE)")
+		s.writePolicy("", "bound v=1 5")
+		s.writePolicy("year", "bound v=2,w=2 6")
+		s.writePolicy("year", "bound v=3 4\nbound v=4 6")
+		s.expect("SELECT v, w FROM bound ORDER BY v", "1|NULL\n3|NULL\n4|NULL")
+		s.refusePolicy("year", "bound v=5 5\nbound v=6 6")
+		s.expect("SELECT v FROM bound ORDER BY v", "1\n3\n6")
 	})
 	run("last_row overwrites", func(s *system) {
 		s.createPolicyTable("state", "merge_mode=last_row")
@@ -158,4 +197,46 @@ func TestPoliciesRaceForAKey(t *testing.T) {
 		}
 		s.expect("SELECT v FROM "+table+" ORDER BY v", <-acknowledged+"\n9\n9\n9\n9")
 	}
+}
+
+func TestClaimNeedsOnlyTheRegionsOfItsPoints(t *testing.T) {
+	s := start(t, 2)
+	s.exec("CREATE TABLE t (ts DATETIME PRIMARY KEY, v DOUBLE) COMMENT 'replicas=1' PARTITION BY KEY (ts) PARTITIONS 2")
+	c := cluster.New(cluster.Config{Client: s.client})
+	defer func() { _ = c.Close() }()
+	table, err := c.Table(t.Context(), c.Name("public", "t"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	at := time.Unix(5, 0)
+	_, tasks, err := c.PlanScan(t.Context(), table, []cluster.Condition{
+		{Column: "ts", Comparison: tsdbpb.Comparison_COMPARISON_EQ, Values: []any{column.Timestamp(at.UnixNano())}},
+	})
+	if err != nil || len(tasks) != 1 {
+		t.Fatal(tasks, err)
+	}
+	other := 3 - uint64(tasks[0].Region.Leader.NodeID)
+	stopped := s.stopDatanode(other)
+	write := func(v float64) (refused int) {
+		t.Helper()
+		ctx, cancel := context.WithTimeout(t.Context(), shortTimeout)
+		defer cancel()
+		sent := []points.Point{{Table: "t", Time: at, RetentionPolicy: "year", Values: []points.Value{{Name: "v", Value: v}}}}
+		result, err := points.Writer{Store: c}.Write(ctx, "public", sent)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return len(result.Refused)
+	}
+	if write(1) != 0 || write(2) != 1 {
+		t.Error("want the new point stored, and its overwrite refused")
+	}
+	_ = c.Close() // ends the search
+	c = cluster.New(cluster.Config{Client: s.client, SchemaAge: time.Nanosecond})
+	s.startDatanode(other, stopped.addr, stopped.dir)
+	s.eventually("a later write has repeated the search", func() bool {
+		write(1)
+		table, err := c.Table(t.Context(), table.Name)
+		return err == nil && table.Schema.GetOptions()[collision.OptionUnknownUntil] == "1970-01-01T00:00:05Z"
+	})
 }

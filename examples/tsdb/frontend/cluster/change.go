@@ -77,7 +77,7 @@ func (c *Cluster) ChangeTable(ctx context.Context, t *Table, changes ...*metasrv
 	if err != nil {
 		return nil, fmt.Errorf("change table %s: %w", t.Name, toReadableError(err))
 	}
-	return &Table{Name: r.Name, ID: r.ID, Schema: r.Schema, SchemaVersion: r.SchemaVersion}, nil
+	return tableOf(r), nil
 }
 
 func tableChangedError(t *Table) error {

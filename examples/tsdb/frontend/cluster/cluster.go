@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
@@ -86,6 +87,7 @@ type Cluster struct {
 	// canonicalNames caches the results of case-insensitive table name lookups.
 	canonicalNames canonicalNameCache
 	refreshes      routeRefreshTimes
+	searches       latestRowSearches
 	// metasrvSuspectUntil is the time, in Unix nanoseconds, until which scans use a short timeout
 	// for route requests. It is set when metasrv fails to respond.
 	metasrvSuspectUntil atomic.Int64
@@ -118,6 +120,7 @@ func New(cfg Config) *Cluster {
 
 		admission: admissionController{log: overloadLog{logger: cfg.Logger}},
 		memory:    memoryBudget{log: overloadLog{logger: cfg.Logger}},
+		searches:  latestRowSearches{slots: semaphore.NewWeighted(maxSearches)},
 	}
 	c.kit = frontend.NewWithConfig(cfg.Client, frontend.Config{Name: cfg.Name, Pinger: c.nodes, Routes: c.routes})
 	return c
@@ -154,6 +157,7 @@ func (c *Cluster) Close() error {
 	c.cancelBackground()
 	c.kit.Close()
 	c.schemas.calls.Wait()
+	c.searches.running.Wait()
 	return c.nodes.Close()
 }
 
@@ -191,7 +195,7 @@ func (c *Cluster) tableByExactName(ctx context.Context, name metasrv.TableName) 
 	if err != nil {
 		return nil, toReadableError(err)
 	}
-	return &Table{Name: r.Name, ID: r.ID, Schema: r.Schema, SchemaVersion: r.SchemaVersion}, nil
+	return tableOf(r), nil
 }
 
 // PartitionRule returns the partition rule of a table, or nil if it has none.

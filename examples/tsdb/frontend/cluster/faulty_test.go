@@ -65,7 +65,9 @@ type fakeDatanode struct {
 	// released makes queries omit routing.UpToDateHeader. stalled makes them hang after the header.
 	released, stalled bool
 	// frozen makes queries wait without a response until it is closed.
-	frozen   chan struct{}
+	frozen chan struct{}
+	// waiting counts the queries that frozen has held.
+	waiting  int
 	writeIDs []string
 	rows     int
 	asked    int
@@ -126,6 +128,9 @@ func (s *fakeDatanode) Write(ctx context.Context, r *tsdbpb.WriteRequest) (*tsdb
 func (s *fakeDatanode) Query(_ *tsdbpb.QueryRequest, stream grpc.ServerStreamingServer[tsdbpb.QueryResponse]) error {
 	s.mu.Lock()
 	frozen := s.frozen
+	if frozen != nil {
+		s.waiting++
+	}
 	s.mu.Unlock()
 	if frozen != nil {
 		<-frozen

@@ -63,6 +63,8 @@ type Insert struct {
 	// Oversized, if not nil, has an entry for each row too. Write marks the conflicts there that a
 	// merge would make too large to read.
 	Oversized []bool
+	// TimeColumn has the time of points. A Guard with a retention policy needs it.
+	TimeColumn string
 	// sparse, if not nil, has the rows in place of Rows.
 	sparse *sparse.Rows
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"time"
 	"uuid"
@@ -115,6 +116,8 @@ type tableWrite struct {
 	c    *Cluster
 	in   Insert
 	rows *sparse.Rows
+	// indexes yields the rows that this write stores.
+	indexes iter.Seq[int]
 	// earlierIDs has the write ids under which the rows were sent to regions that were replaced.
 	// The new regions inherit write ids, so they recognize rows that they have already.
 	earlierIDs [][]byte
@@ -141,7 +144,9 @@ func (c *Cluster) newTableWrites(inserts []Insert) (ws []*tableWrite, err error)
 				return nil, ErrWriteTooLarge
 			}
 		}
-		ws = append(ws, w)
+		w.indexes = w.rows.Indexes
+		ws = append(ws, w.divideByPolicy()...)
+		c.searchLatestRow(in.Table, in.TimeColumn)
 	}
 	return ws, nil
 }
@@ -211,7 +216,7 @@ func (w *tableWrite) writeBatch(ctx context.Context, g *client.WriteGroup, p *ad
 			})
 		})
 		if response.GetMixesPolicies() {
-			err = w.markMixed(ctx)
+			err = w.recordPolicy(ctx, g.Route)
 		}
 		if errors.Is(err, client.ErrThrottled) {
 			return err
@@ -305,7 +310,7 @@ func (w *tableWrite) send(ctx context.Context, g *client.WriteGroup, rows *tsdbp
 	}
 	ctx, done := w.c.cancelOnLeaderChange(ctx, g.Route, g.Region)
 	defer done()
-	response, err := w.checkForOldLeader(ctx, node, g.Route, rows)
+	response, err := w.checkInFrontend(ctx, node, g.Route, rows)
 	if response == nil && err == nil {
 		route := routeProto(g.Route, g.Region, g.Endpoint, w.c.kit.IncarnationStamp())
 		response, err = callWrite(ctx, node, &tsdbpb.WriteRequest{Route: route, WriteId: id, EarlierWriteIds: w.earlierIDs, Rows: rows, Guard: w.in.Guard})

@@ -55,7 +55,7 @@ func retrySplit(ctx context.Context, split func() ([]client.WriteGroup, error)) 
 // splitAll groups all rows of ws by region.
 func splitAll(ctx context.Context, ws []*tableWrite) (all []client.WriteGroup, _ error) {
 	for i, w := range ws {
-		groups, err := w.split(ctx, w.rows.Indexes)
+		groups, err := w.split(ctx, w.indexes)
 		if err != nil {
 			return nil, err
 		}

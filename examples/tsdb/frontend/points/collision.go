@@ -24,11 +24,8 @@ type collisionGuard struct {
 	// optionErr, if not nil, refuses the points that need options.
 	optionErr error
 	earlier   sparse.Row
-	// policy is the retention policy of the write. Rows up to unknownUntil may be of another
-	// policy, if hasUnknown is set. meetsOtherPolicy means that a point has such a time.
-	policy                       string
-	unknownUntil                 int64
-	hasUnknown, meetsOtherPolicy bool
+	// policy is the retention policy of the write.
+	policy string
 	// isMixed means that the table or options record a second policy.
 	isMixed bool
 }
@@ -44,7 +41,6 @@ func newCollisionGuard(r *rowBuilder, policy string, optionErr error) *collision
 		optionErr = nil
 	}
 	g := &collisionGuard{rowBuilder: r, rule: collision.NewRule(s, r.column(r.timeColumn).GetName()), policy: policy, optionErr: optionErr}
-	g.unknownUntil, g.hasUnknown = collision.UnknownUntil(s, policy)
 	g.isMixed = s.GetOptions()[collision.OptionMixed] != ""
 	return g
 }
@@ -82,11 +78,8 @@ func (g *collisionGuard) ruleFor(p Point) (rule collision.Rule, options []*metas
 // admit returns an error if p collides with an earlier point. Otherwise it extends the rule for p.
 func (g *collisionGuard) admit(p Point, row sparse.Row) error {
 	rule, options := g.ruleFor(p)
-	if g.optionErr != nil && (len(options) > 0 || collision.NeedsClaim(g.table.Schema, g.policy)) {
+	if g.optionErr != nil && len(options) > 0 {
 		return fmt.Errorf("later points could overwrite the point, because an option of table %s can't be set: %w", g.table.Name.Table, g.optionErr)
-	}
-	if g.hasUnknown && g.rows.Value(row, g.timeColumn).Int64() <= g.unknownUntil {
-		g.meetsOtherPolicy = true
 	}
 	if rule.IsEmpty() {
 		return nil
@@ -97,7 +90,7 @@ func (g *collisionGuard) admit(p Point, row sparse.Row) error {
 			return rule.Forbids(c.Column, g.rows.Value(g.earlier, c.Column), g.rows.Value(row, c.Column), true)
 		}
 		if slices.ContainsFunc(row, forbidden) || slices.ContainsFunc(g.earlier, forbidden) {
-			return g.refusal(rule, p)
+			return g.refusal(rule, p, row)
 		}
 	}
 	g.rule = rule
@@ -106,8 +99,8 @@ func (g *collisionGuard) admit(p Point, row sparse.Row) error {
 	return nil
 }
 
-func (g *collisionGuard) refusal(rule collision.Rule, p Point) error {
-	if err := g.policyRefusal(p.policy()); err != nil {
+func (g *collisionGuard) refusal(rule collision.Rule, p Point, row sparse.Row) error {
+	if err := g.policyRefusal(p.policy(), row); err != nil {
 		return err
 	}
 	reason := "gets names in another letter case, or a name as both tag and field"
@@ -132,7 +125,8 @@ func (g *collisionGuard) refusal(rule collision.Rule, p Point) error {
 
 // protect makes the region leaders check the rows of in.
 func (g *collisionGuard) protect(in *cluster.Insert) {
-	in.Guard = &tsdbpb.WriteGuard{KeepValues: g.rule.KeepValues || g.meetsOtherPolicy, RetentionPolicy: g.policy}
+	in.Guard = &tsdbpb.WriteGuard{KeepValues: g.rule.KeepValues, RetentionPolicy: g.policy}
+	in.TimeColumn = g.column(g.timeColumn).GetName()
 	in.Conflicts = make([]bool, g.rows.Len())
 	in.Oversized = make([]bool, g.rows.Len())
 	for _, i := range g.rule.Fixed {

@@ -1,34 +1,20 @@
 package points
 
 import (
-	"context"
-	"errors"
 	"fmt"
 
-	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/sparse"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/collision"
 )
 
-// tableClaimer is a Store that can record the retention policy of a table, as cluster.Cluster can.
-type tableClaimer interface {
-	ClaimTable(ctx context.Context, t *cluster.Table, timeColumn, policy string) (*cluster.Table, error)
-}
-
-// claimTable records the policy of the guard in its table.
-func (w Writer) claimTable(ctx context.Context, g *collisionGuard) (*cluster.Table, error) {
-	claimer, ok := w.Store.(tableClaimer)
-	if !ok {
-		return nil, errors.ErrUnsupported
-	}
-	return claimer.ClaimTable(ctx, g.table, g.column(g.timeColumn).GetName(), g.policy)
-}
-
 // policyRefusal returns the error for a point that collides because of retention policies, or nil
 // if policies are not the reason.
-func (g *collisionGuard) policyRefusal(policy string) error {
+func (g *collisionGuard) policyRefusal(policy string, row sparse.Row) error {
 	options := g.table.Schema.GetOptions()
 	recorded := options[collision.OptionPolicy]
 	alter := "metactl table alter " + g.table.Name.String()
+	until, hasUnknown := collision.UnknownUntil(g.table.Schema, g.policy)
+	meetsUnknown := hasUnknown && g.rows.Value(row, g.timeColumn).Int64() <= until
 	var reason string
 	switch {
 	case options[collision.OptionMixed] != "":
@@ -38,11 +24,11 @@ func (g *collisionGuard) policyRefusal(policy string) error {
 		reason = fmt.Sprintf("has points of the policy %q", recorded)
 	case policy != g.policy:
 		reason = fmt.Sprintf("gets points of the policy %q", g.policy)
-	case g.meetsOtherPolicy && recorded != "":
+	case meetsUnknown && recorded != "":
 		reason = fmt.Sprintf("has points of an unknown policy up to %s; if they are of %q, run %s --unset %s",
 			options[collision.OptionUnknownUntil], policy, alter, collision.OptionUnknownUntil)
-	case g.meetsOtherPolicy:
-		reason = "has points of an unknown policy"
+	case meetsUnknown:
+		reason = fmt.Sprintf("has points of an unknown policy; if they are of %q, run %s --set %s=%[1]s", policy, alter, collision.OptionPolicy)
 	default:
 		return nil
 	}

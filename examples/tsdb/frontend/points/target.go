@@ -10,7 +10,6 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/internal/sparse"
-	"github.com/metasrv/metasrv/examples/tsdb/internal/collision"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/rowsize"
 )
 
@@ -88,7 +87,7 @@ func (t *target) add(ctx context.Context, p Point) error {
 	case t.isMarked(t.oversized, row):
 		return rowsize.ErrTooLarge
 	case t.isMarked(t.conflicts, row):
-		return t.guard.refusal(t.guard.rule, p)
+		return t.guard.refusal(t.guard.rule, p, row)
 	}
 	t.accepted++
 	return nil
@@ -111,12 +110,7 @@ func (t *target) isComplete() bool {
 	if len(t.missing.added) > 0 {
 		return false
 	}
-	return t.guard == nil || t.optionErr != nil || len(t.guard.options) == 0 && !t.needsClaim()
-}
-
-// needsClaim reports whether the table must record the retention policy of the accepted points.
-func (t *target) needsClaim() bool {
-	return t.accepted > 0 && collision.NeedsClaim(t.table.Schema, t.policy)
+	return t.guard == nil || t.optionErr != nil || len(t.guard.options) == 0
 }
 
 func (t *target) hasConflicts() bool { return slices.Contains(t.conflicts, true) }
@@ -130,8 +124,8 @@ func (t *target) memoryBytes() int {
 	return bytes
 }
 
-// extend makes the first change that t needs: it creates the table, adds the missing columns, sets
-// the missing options, or records the retention policy.
+// extend makes the first change that t needs: it creates the table, adds the missing columns, or
+// sets the missing options.
 func (w Writer) extend(ctx context.Context, t *target) (err error) {
 	if t.table == nil {
 		if t.table, err = w.getOrCreateTable(ctx, w.inferTable(t.name, t.missing), t.policy); isRefusal(err) {
@@ -141,14 +135,11 @@ func (w Writer) extend(ctx context.Context, t *target) (err error) {
 	}
 	var changed *cluster.Table
 	refusal := &t.optionErr
-	switch {
-	case len(t.missing.added) > 0:
+	if len(t.missing.added) > 0 {
 		refusal = &t.columnErr
 		changed, err = w.changeTable(ctx, t.table, t.missing.changes(len(t.table.Schema.GetPrimaryKey()) > 0))
-	case len(t.guard.options) > 0:
+	} else {
 		changed, err = w.changeTable(ctx, t.table, t.guard.options)
-	default:
-		changed, err = w.claimTable(ctx, t.guard)
 	}
 	switch {
 	case errors.Is(err, metasrv.ErrColumnExists): // another writer has added it with another type

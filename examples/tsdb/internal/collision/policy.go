@@ -39,13 +39,9 @@ func MarkMixed(policy string) []*metasrvpb.TableChange {
 	return []*metasrvpb.TableChange{tableschema.SetOption(OptionMixed, policy), tableschema.SetOption(OptionAmbiguous, "rp="+policy)}
 }
 
-// NeedsClaim reports whether s must get OptionPolicy, or a time in OptionUnknownUntil, before a
-// point of the policy is written.
+// NeedsClaim reports whether s must get OptionPolicy before a point of the policy is stored.
 func NeedsClaim(s *metasrvpb.TableSchema, policy string) bool {
-	if recorded := s.GetOptions()[OptionPolicy]; recorded != "" {
-		return recorded == policy && s.GetOptions()[OptionUnknownUntil] == Undetermined
-	}
-	return policy != DefaultPolicy
+	return s.GetOptions()[OptionPolicy] == "" && policy != "" && policy != DefaultPolicy
 }
 
 // UnknownUntil returns the time, in Unix nanoseconds, up to which a point of the policy may meet a
