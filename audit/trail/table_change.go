@@ -18,7 +18,7 @@ func describeTableChanges(changes []*metasrvpb.TableChange) string {
 		case c.GetDropColumn() != nil:
 			deleting = append(deleting, "drop column "+c.GetDropColumn().GetName())
 		case c.GetSetOption().GetKey() == schema.OptionTTL:
-			deleting = append(deleting, "set ttl="+c.GetSetOption().GetValue())
+			deleting = append(deleting, "set "+describeOption(schema.OptionTTL, c.GetSetOption().GetValue()))
 		case catalog.FindOption(c.GetSetOption().GetKey()).Visible:
 			others = append(others, "set "+c.GetSetOption().GetKey()+"="+c.GetSetOption().GetValue())
 		case c.GetSetOption() != nil: // the value may be a secret
@@ -43,13 +43,19 @@ func describeSchema(s *metasrvpb.TableSchema) string {
 	var parts []string
 	for o := range catalog.KnownOptions() {
 		if value, set := s.GetOptions()[o.Name]; set && o.Visible {
-			parts = append(parts, o.Name+"="+value)
+			parts = append(parts, describeOption(o.Name, value))
 		}
 	}
 	for _, c := range s.GetColumns() {
 		parts = append(parts, "column "+c.GetName())
 	}
 	return listAfterColon(parts)
+}
+
+// describeOption returns name=value, and spells out the units of a time to live.
+func describeOption(name, value string) string {
+	words := schema.DescribeTTL(value)
+	return name + "=" + value + suffixIf(name == schema.OptionTTL && words != "", words)
 }
 
 func listAfterColon(parts []string) string {

@@ -17,7 +17,7 @@ func TestObjectOfATableChange(t *testing.T) {
 			schema.RenameColumn("a", "b"), schema.EnsureKeyColumn("zone"), schema.UnsetOption("color"), schema.SetOption(schema.OptionMaxWCUs, "5"),
 		},
 	}
-	const want = "table c.s.t (id 1024): drop column salary, set ttl=1s, rename to u, set password, rename column a to b, add column zone (key), unset color" +
+	const want = "table c.s.t (id 1024): drop column salary, set ttl=1s (1 second), rename to u, set password, rename column a to b, add column zone (key), unset color" +
 		", set max_wcu_per_second=5"
 	if got := ObjectOf(metasrvpb.Catalog_ChangeTable_FullMethodName, request); got != want {
 		t.Errorf("the object is %q, want %q", got, want)
@@ -40,7 +40,7 @@ func TestObjectOfAReplacedSchema(t *testing.T) {
 		Columns: []*metasrvpb.Column{{Name: "host"}},
 		Options: map[string]string{"password": "secret", "rcu_per_second": "3", "max_wcu_per_second": "5", "ttl": "1d"},
 	}}
-	const want = "table 1024: ttl=1d, max_wcu_per_second=5, rcu_per_second=3, column host"
+	const want = "table 1024: ttl=1d (1 day), max_wcu_per_second=5, rcu_per_second=3, column host"
 	if got := ObjectOf(metasrvpb.Catalog_AlterTable_FullMethodName, request); got != want {
 		t.Errorf("the object is %q, want %q", got, want)
 	}

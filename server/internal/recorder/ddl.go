@@ -114,6 +114,8 @@ func optionChanges(old, next map[string]string) (changes []string) {
 		switch value, isSet := next[key]; {
 		case !isSet:
 			changes = append(changes, "unset "+key)
+		case key == schema.OptionTTL && schema.DescribeTTL(value) != "":
+			changes = append(changes, "set ttl="+value+" ("+schema.DescribeTTL(value)+")")
 		case catalog.FindOption(key).Visible:
 			changes = append(changes, "set "+key+"="+value)
 		default:
