@@ -19,7 +19,7 @@ const markup = `"><img src=x onerror=alert(1)>`
 var pages = []string{
 	"", "activity", "events", "procedures", "procedures/1", "decisions", "decisions/1", "load", "load?by=regions", "nodes", "nodes/1",
 	"tables", "tables/requests", "regions", "regions/1025/0", "search?q=1", "actions/drain?id=1", "login",
-	"rules", "settings", "backups", "audit",
+	"rules", "settings", "backups", "audit", "production",
 }
 
 func TestPagesAndActions(t *testing.T) {
