@@ -37,11 +37,11 @@ func (f *fault) recoverBackAndForth() {
 		f.pause(lease + f.upTo(20*time.Second))
 		f.note("node %d is killed, and node %d starts", last.id, survivor.id)
 		last.kill()
-		unreported := writesIn(f.timeSinceReport(last) + interval)
+		reported := f.reportedLength(g, last)
 		survivor.start()
 		f.pause(defaults.downAfter + lease)
 		f.ask(fmt.Sprintf("recover region %d", g.id), func(ctx context.Context, c metasrvpb.ClusterClient) error {
-			return f.recoverAndCheckPreview(ctx, c, g, unreported)
+			return f.recoverAndCheckPreview(ctx, c, g, reported)
 		})
 		survivor, last = last, survivor
 	}
@@ -49,8 +49,8 @@ func (f *fault) recoverBackAndForth() {
 }
 
 // recoverAndCheckPreview recovers g. The preview must count each acknowledged write that is lost,
-// except for those that may be unreported.
-func (f *fault) recoverAndCheckPreview(ctx context.Context, c metasrvpb.ClusterClient, g *region, unreported uint64) error {
+// up to the reported length of the log.
+func (f *fault) recoverAndCheckPreview(ctx context.Context, c metasrvpb.ClusterClient, g *region, reported int) error {
 	request := &metasrvpb.RecoverRegionsRequest{RegionIds: []uint64{g.id}}
 	resp, err := c.RecoverRegions(ctx, request)
 	if err != nil {
@@ -62,7 +62,8 @@ func (f *fault) recoverAndCheckPreview(ctx context.Context, c metasrvpb.ClusterC
 	}
 	survivor := f.randomNode(func(n *datanode) bool { return n.id == preview.GetNodeId() }).backup()
 	f.mu.Lock()
-	if lost := uint64(survivor.replicas[g.id].lacks(g.acknowledged)); lost > preview.GetLostWrites()+unreported && !preview.GetLossUnknown() {
+	known := slices.DeleteFunc(slices.Clone(g.acknowledged), func(w logPosition) bool { return w.length > reported })
+	if lost := survivor.replicas[g.id].lacks(known); uint64(lost) > preview.GetLostWrites() {
 		f.problem("the recovery of region %d loses %d writes, but its preview is %v", g.id, lost, preview)
 	}
 	f.mu.Unlock()
@@ -73,19 +74,18 @@ func (f *fault) recoverAndCheckPreview(ctx context.Context, c metasrvpb.ClusterC
 	return err
 }
 
-// timeSinceReport returns how long ago metasrv has last heard from n, or an hour if it doesn't say.
-func (f *fault) timeSinceReport(n *datanode) time.Duration {
+// reportedLength returns the length of the log that metasrv shows for the replica of g on n, or 0.
+func (f *fault) reportedLength(g *region, n *datanode) int {
 	ctx, cancel := context.WithTimeout(f.ctx, time.Second)
 	defer cancel()
-	resp, err := f.operator.Cluster().GetNode(ctx, &metasrvpb.GetNodeRequest{NodeId: n.id})
-	if err != nil || resp.GetNode().GetStat() == nil {
-		return time.Hour
+	resp, _ := f.operator.Cluster().GetRegion(ctx, &metasrvpb.GetRegionRequest{RegionId: g.id})
+	for _, r := range resp.GetRegion().GetReplicas() {
+		if r.GetPeer().GetId() == n.id {
+			return int(r.GetStat().GetLogSequence())
+		}
 	}
-	return time.Duration(resp.GetNode().GetLastHeartbeatAgeMs()) * time.Millisecond
+	return 0
 }
-
-// writesIn returns how many writes a region can get in the given time.
-func writesIn(d time.Duration) uint64 { return uint64(d/writePause) + 1 }
 
 // awaitPreview waits until a recovery of region would elect the replica on n.
 func (c *scenario) awaitPreview(region uint64, n *datanode) (preview *metasrvpb.RegionRecovery) {
