@@ -1,6 +1,7 @@
 package regionsim
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,10 @@ import (
 	"github.com/metasrv/metasrv/client/clienttest"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
+
+// reportDelay is the longest time until metasrv knows a write. It covers a reconnection after a
+// change of the CA.
+const reportDelay = 6 * time.Second
 
 // recoverBackAndForth lets the two nodes of a new region fail in turn. An operator recovers the
 // region each time, so later recoveries bring given-up writes back.
@@ -35,9 +40,9 @@ func (f *fault) recoverBackAndForth() {
 	survivor.kill()
 	for range 2 + f.random.IntN(2) {
 		f.pause(lease + f.upTo(20*time.Second))
+		reported := f.awaitReport(g, last)
 		f.note("node %d is killed, and node %d starts", last.id, survivor.id)
 		last.kill()
-		reported := f.reportedLength(g, last)
 		survivor.start()
 		f.pause(defaults.downAfter + lease)
 		f.ask(fmt.Sprintf("recover region %d", g.id), func(ctx context.Context, c metasrvpb.ClusterClient) error {
@@ -74,17 +79,18 @@ func (f *fault) recoverAndCheckPreview(ctx context.Context, c metasrvpb.ClusterC
 	return err
 }
 
-// reportedLength returns the length of the log that metasrv shows for the replica of g on n, or 0.
-func (f *fault) reportedLength(g *region, n *datanode) int {
+// awaitReport returns the length of the log of g on n, once metasrv knows it. It returns 0 if
+// metasrv doesn't hear from n.
+func (f *fault) awaitReport(g *region, n *datanode) int {
+	length := len(cmp.Or(n.backup().replicas[g.id], &replica{}).log)
+	f.pause(reportDelay)
 	ctx, cancel := context.WithTimeout(f.ctx, time.Second)
 	defer cancel()
-	resp, _ := f.operator.Cluster().GetRegion(ctx, &metasrvpb.GetRegionRequest{RegionId: g.id})
-	for _, r := range resp.GetRegion().GetReplicas() {
-		if r.GetPeer().GetId() == n.id {
-			return int(r.GetStat().GetLogSequence())
-		}
+	resp, err := f.operator.Cluster().GetNode(ctx, &metasrvpb.GetNodeRequest{NodeId: n.id})
+	if err != nil || resp.GetNode().GetState() != metasrvpb.NodeState_NODE_STATE_LIVE {
+		return 0
 	}
-	return 0
+	return length
 }
 
 // awaitPreview waits until a recovery of region would elect the replica on n.
