@@ -217,6 +217,7 @@ func BootstrapPending(id string, wait JoinWait) Problem {
 		return p.run("If the member names a correction, make it. Then wait", cmdAwaitElection)
 	}
 	return p.run("Start the members of --initial-cluster that don't run, each on its machine", cmdStartMember).
+		advise("If other machines have replaced them, name those in --peers").
 		run("Or correct what the member names. Then wait", cmdAwaitElection)
 }
 

@@ -101,7 +101,7 @@ func (p Problem) moveBeforeReturn(t Takeover, first, second string) Problem {
 		p = p.advise("Start " + second + " again")
 	}
 	return p.move("To move such a region away, one at a time", Move{t.Second.LastReplica, t.Node}).
-		advise("When none is left, stop "+second+", and start "+first).
+		advise("When none is left, stop " + second + ", and start " + first).
 		recoverUnlessRunning(t.First).
 		recoverUnlessRunning(t.Second)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/heartbeat"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/decision"
 	"github.com/metasrv/metasrv/scheduler/placement"
@@ -89,4 +90,15 @@ func hasEligibleNodes(nodes []*metasrvpb.NodeInfo, n uint32, required metasrvpb.
 // isEligible reports whether a node has the abilities and the labels that a table's replicas need.
 func isEligible(info *metasrvpb.NodeInfo, required metasrvpb.AbilitySet, rules []placement.Rule) bool {
 	return required.MissingIn(info) == 0 && !slices.ContainsFunc(rules, func(r placement.Rule) bool { return !r.Leaders && !r.MatchesLabels(info.GetLabels()) })
+}
+
+// IsOutdated reports whether the first table is gone, or has got a number of replicas since s was
+// found. The advice for it could then remove a replica.
+func (s ShortTables) IsOutdated(v state.View) bool {
+	if len(s.Names) == 0 {
+		return false
+	}
+	id, _, found := catalog.NamedTable(v, s.Names[0])
+	route := router.Stored(v, id)
+	return !found || route.ReplicationFactor() != 0 && !route.HasFallbackReplicas()
 }

@@ -41,6 +41,7 @@ func TestTableThatGotTooFewReplicasIsNamed(t *testing.T) {
 			Procedure: &metasrvpb.StartProcedureRequest_SetTableReplicas{SetTableReplicas: confirm},
 		})
 		c.await(resp.GetProcedure(), err)
+		c.wantFinding(kind) // before the next scan
 		time.Sleep(scan)
 		c.wantFinding(kind)
 	})
