@@ -44,6 +44,7 @@ func lists() []testList {
 		{metasrvpb.Cluster_ListLoads_FullMethodName, &metasrvpb.ListLoadsRequest{}, &metasrvpb.ListLoadsResponse{}, "regions", false},
 		{metasrvpb.Lock_ListLocks_FullMethodName, &metasrvpb.ListLocksRequest{}, &metasrvpb.ListLocksResponse{}, "names", true},
 		{metasrvpb.Maintenance_Sessions_FullMethodName, &metasrvpb.SessionsRequest{Limit: 100}, &metasrvpb.SessionsResponse{}, "sessions", true},
+		{metasrvpb.Maintenance_ListTableProtections_FullMethodName, &metasrvpb.ListTableProtectionsRequest{}, &metasrvpb.ListTableProtectionsResponse{}, "tables", true},
 		{metasrvpb.Auth_ListTokens_FullMethodName, &metasrvpb.ListTokensRequest{}, &metasrvpb.ListTokensResponse{}, "tokens", false},
 		{metasrvpb.Cluster_ListEvents_FullMethodName, &metasrvpb.ListEventsRequest{Kind: "table"}, &metasrvpb.ListEventsResponse{}, "events", false},
 		{metasrvpb.Audit_ListCalls_FullMethodName, &metasrvpb.ListCallsRequest{}, &metasrvpb.ListCallsResponse{}, "calls", false},

@@ -36,12 +36,13 @@ func (s Source) Inventory(ctx context.Context) (*production.Inventory, error) {
 
 // EachTable calls visit for each public table, until it fails. It holds one page at a time.
 func (s Source) EachTable(ctx context.Context, v *production.Inventory, visit func(*metasrvpb.TableProtection) error) error {
-	for after := uint64(0); ; {
-		page, err := call(ctx, s, metasrvpb.NewMaintenanceClient(s.Cluster).ListTableProtections, &metasrvpb.ListTableProtectionsRequest{AfterTableId: after})
+	var after uint64
+	for token := ""; ; {
+		page, err := call(ctx, s, metasrvpb.NewMaintenanceClient(s.Cluster).ListTableProtections, &metasrvpb.ListTableProtectionsRequest{PageToken: token})
 		if isEarlierRelease(err) {
 			return s.eachListedTable(ctx, v, after, visit)
 		}
-		if err != nil || len(page.GetTables()) == 0 {
+		if err != nil {
 			return err
 		}
 		for _, t := range page.GetTables() {
@@ -50,18 +51,21 @@ func (s Source) EachTable(ctx context.Context, v *production.Inventory, visit fu
 			}
 			after = t.GetTableId()
 		}
+		if token = page.GetNextPageToken(); token == "" {
+			return nil
+		}
 	}
 }
 
 // Refresh returns the current form of t, or nil if the table is gone. It returns t if a member of
 // an earlier release responds.
 func (s Source) Refresh(ctx context.Context, t *metasrvpb.TableProtection) (*metasrvpb.TableProtection, error) {
-	request := &metasrvpb.ListTableProtectionsRequest{AfterTableId: t.GetTableId() - 1, Limit: 1}
+	request := &metasrvpb.ListTableProtectionsRequest{TableId: t.GetTableId()}
 	page, err := call(ctx, s, metasrvpb.NewMaintenanceClient(s.Cluster).ListTableProtections, request)
 	if isEarlierRelease(err) {
 		return t, nil
 	}
-	if tables := page.GetTables(); len(tables) > 0 && tables[0].GetTableId() == t.GetTableId() {
+	if tables := page.GetTables(); len(tables) > 0 {
 		return tables[0], nil
 	}
 	return nil, err

@@ -511,10 +511,12 @@ func (x *MissingBackups) GetTables() *NameSample {
 type ListTableProtectionsRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Header *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
-	// Only tables with a higher id.
-	AfterTableId uint64 `protobuf:"varint,2,opt,name=after_table_id,json=afterTableId,proto3" json:"after_table_id,omitempty"`
+	// If not 0, only the table with this id.
+	TableId uint64 `protobuf:"varint,2,opt,name=table_id,json=tableId,proto3" json:"table_id,omitempty"`
 	// Maximum number of tables, up to 1,000. 0: 1,000.
-	Limit         uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	// The next_page_token of the previous page. Empty for the first page.
+	PageToken     string `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -556,9 +558,9 @@ func (x *ListTableProtectionsRequest) GetHeader() *RequestHeader {
 	return nil
 }
 
-func (x *ListTableProtectionsRequest) GetAfterTableId() uint64 {
+func (x *ListTableProtectionsRequest) GetTableId() uint64 {
 	if x != nil {
-		return x.AfterTableId
+		return x.TableId
 	}
 	return 0
 }
@@ -570,11 +572,20 @@ func (x *ListTableProtectionsRequest) GetLimit() uint32 {
 	return 0
 }
 
+func (x *ListTableProtectionsRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
 type ListTableProtectionsResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
-	// The public tables, sorted by id. Empty after the last table.
-	Tables        []*TableProtection `protobuf:"bytes,2,rep,name=tables,proto3" json:"tables,omitempty"`
+	// The public tables, sorted by id.
+	Tables []*TableProtection `protobuf:"bytes,2,rep,name=tables,proto3" json:"tables,omitempty"`
+	// Token for the next page, which may be empty. Empty on the last page.
+	NextPageToken string `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -621,6 +632,13 @@ func (x *ListTableProtectionsResponse) GetTables() []*TableProtection {
 		return x.Tables
 	}
 	return nil
+}
+
+func (x *ListTableProtectionsResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
 }
 
 // TableProtection says how well the rows of a table are protected.
@@ -829,14 +847,17 @@ const file_metasrv_v1_production_proto_rawDesc = "" +
 	"\x0eMissingBackups\x12\x18\n" +
 	"\aprogram\x18\x01 \x01(\tR\aprogram\x12.\n" +
 	"\tdatanodes\x18\x02 \x03(\v2\x10.metasrv.v1.PeerR\tdatanodes\x12.\n" +
-	"\x06tables\x18\x03 \x01(\v2\x16.metasrv.v1.NameSampleR\x06tables\"\x8c\x01\n" +
+	"\x06tables\x18\x03 \x01(\v2\x16.metasrv.v1.NameSampleR\x06tables\"\xa0\x01\n" +
 	"\x1bListTableProtectionsRequest\x121\n" +
-	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12$\n" +
-	"\x0eafter_table_id\x18\x02 \x01(\x04R\fafterTableId\x12\x14\n" +
-	"\x05limit\x18\x03 \x01(\rR\x05limit\"\x87\x01\n" +
+	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12\x19\n" +
+	"\btable_id\x18\x02 \x01(\x04R\atableId\x12\x14\n" +
+	"\x05limit\x18\x03 \x01(\rR\x05limit\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x04 \x01(\tR\tpageToken\"\xaf\x01\n" +
 	"\x1cListTableProtectionsResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x123\n" +
-	"\x06tables\x18\x02 \x03(\v2\x1b.metasrv.v1.TableProtectionR\x06tables\"\xaa\x04\n" +
+	"\x06tables\x18\x02 \x03(\v2\x1b.metasrv.v1.TableProtectionR\x06tables\x12&\n" +
+	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\"\xaa\x04\n" +
 	"\x0fTableProtection\x12\x19\n" +
 	"\btable_id\x18\x01 \x01(\x04R\atableId\x124\n" +
 	"\n" +

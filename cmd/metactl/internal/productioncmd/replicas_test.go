@@ -73,7 +73,15 @@ func (f *fakeCluster) Invoke(ctx context.Context, _ string, request, reply any, 
 			return status.Error(codes.Unimplemented, "unknown method")
 		}
 		page := reply.(*metasrvpb.ListTableProtectionsResponse)
-		for id := r.AfterTableId + 1; id <= uint64(len(f.replicas)) && len(page.Tables) < 1000 && (r.Limit == 0 || len(page.Tables) < int(r.Limit)); id++ {
+		after, _ := strconv.ParseUint(r.PageToken, 10, 64)
+		last := after + 1000
+		if r.TableId != 0 {
+			after = r.TableId - 1
+			last = r.TableId
+		} else if last < uint64(len(f.replicas)) {
+			page.NextPageToken = strconv.FormatUint(last, 10)
+		}
+		for id := after + 1; id <= min(last, uint64(len(f.replicas))); id++ {
 			n := f.replicas[id-1]
 			page.Tables = append(page.Tables, &metasrvpb.TableProtection{TableId: id, TableName: nameOf(id), Replicas: n, ReplicationFactor: n})
 		}

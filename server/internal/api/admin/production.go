@@ -19,6 +19,7 @@ import (
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/observed"
 	"github.com/metasrv/metasrv/server/internal/admit"
+	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
 // maxListedProtections is the largest page of ListTableProtections.
@@ -57,6 +58,14 @@ func (s *MaintenanceService) GetProtection(ctx context.Context, req *metasrvpb.G
 func (s *MaintenanceService) ListTableProtections(
 	ctx context.Context, req *metasrvpb.ListTableProtectionsRequest,
 ) (*metasrvpb.ListTableProtectionsResponse, error) {
+	after, err := respond.ParseIDPageToken(req)
+	if err != nil {
+		return nil, err
+	}
+	only := req.GetTableId()
+	if only != 0 {
+		after = only - 1
+	}
 	view, release, err := s.member.BeginLeaderScan(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
@@ -67,11 +76,15 @@ func (s *MaintenanceService) ListTableProtections(
 		return nil, err
 	}
 	resp := &metasrvpb.ListTableProtectionsResponse{Header: view.Header()}
-	after := metasrv.TableID(min(req.GetAfterTableId(), math.MaxUint32))
 	limit := min(cmp.Or(int(req.GetLimit()), maxListedProtections), maxListedProtections)
-	err = scan.eachTable(ctx, after, func(t *metasrvpb.TableProtection) bool {
-		resp.Tables = append(resp.Tables, t)
-		return len(resp.Tables) < limit
+	err = scan.eachTable(ctx, metasrv.TableID(min(after, math.MaxUint32)), func(t *metasrvpb.TableProtection) bool {
+		if only == 0 || only == t.GetTableId() {
+			resp.Tables = append(resp.Tables, t)
+		}
+		if only == 0 && len(resp.Tables) == limit {
+			resp.NextPageToken = respond.IDPageToken(t.GetTableId())
+		}
+		return only == 0 && resp.NextPageToken == ""
 	})
 	return resp, err
 }
