@@ -25,8 +25,10 @@ func minVersionForRestore(cmd *storagepb.RestoreTables) uint32 {
 	needsVersion6 := func(r *storagepb.RegionRecord) bool {
 		return len(r.GetEpochStarts()) > 0 || slices.ContainsFunc(r.GetReplicas(), (*storagepb.ReplicaRecord).GetEligible)
 	}
-	if slices.ContainsFunc(cmd.GetTables(), func(t *storagepb.RestoreTable) bool { return slices.ContainsFunc(t.GetRegions(), needsVersion6) }) {
-		return EpochStartsMinVersion
+	for _, table := range cmd.GetTables() {
+		if slices.ContainsFunc(table.GetRegions(), needsVersion6) || slices.Contains(table.GetRequiredAbilities(), metasrvpb.Ability_ABILITY_ELIGIBLE_REPLICAS) {
+			return EpochStartsMinVersion
+		}
 	}
 	hasWatermark := func(r *storagepb.RegionRecord) bool { return watermark.IsSet(r) || r.GetRecoveredEpoch() != 0 }
 	for _, table := range cmd.GetTables() {

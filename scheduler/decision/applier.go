@@ -57,6 +57,15 @@ func NewApplier() state.Applier {
 
 // minVersionForRecord returns the minimum command version that supports all fields set in cmd.
 func minVersionForRecord(cmd *storagepb.RecordDecisions) uint32 {
+	const eligibleReplicasVersion = 6
+	hasNewAbility := func(p *metasrvpb.PoolNeed) bool {
+		return slices.Contains(p.GetAbilities(), metasrvpb.Ability_ABILITY_ELIGIBLE_REPLICAS)
+	}
+	for _, d := range cmd.GetDecisions() {
+		if slices.ContainsFunc(d.GetNeededPools(), hasNewAbility) {
+			return eligibleReplicasVersion
+		}
+	}
 	for _, d := range cmd.GetDecisions() {
 		if d.GetNeededNodes() != 0 || len(d.GetNeededPools()) > 0 || d.GetCause() == metasrvpb.AdviceCause_ADVICE_CAUSE_BUSY_REPLICAS {
 			return PoolsVersion
