@@ -33,7 +33,8 @@ type Risks struct {
 	// DiskFails is true if Node runs, but its disk refuses writes.
 	DiskFails bool
 	MinInSync MinInSyncRisks
-	Short     ShortTables
+	// Short is nil if no table has fewer replicas than usual.
+	Short *ShortTables
 }
 
 func hasFailingDisk(n heartbeat.NodeStatus) bool {
@@ -55,8 +56,12 @@ func (x *Index) Risks(ctx context.Context, nodes []heartbeat.NodeStatus) (r Risk
 	if r.MinInSync, err = x.minInSyncRisks(); err != nil {
 		return r, err
 	}
-	if r.Short, err = x.shortTables(ctx, nodes, r.MinInSync.Default); err != nil {
+	short, err := x.shortTables(ctx, nodes, r.MinInSync.Default)
+	if err != nil {
 		return r, err
+	}
+	if short.Count > 0 {
+		r.Short = &short
 	}
 	err = r.addBlockedDrops(x.View, down)
 	r.DiskFails = slices.ContainsFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.ID == r.Node && hasFailingDisk(n) })

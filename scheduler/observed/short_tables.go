@@ -94,8 +94,8 @@ func isEligible(info *metasrvpb.NodeInfo, required metasrvpb.AbilitySet, rules [
 
 // IsOutdated reports whether the first table is gone, or has got a number of replicas since s was
 // found. The advice for it could then remove a replica.
-func (s ShortTables) IsOutdated(v state.View) bool {
-	if len(s.Names) == 0 {
+func (s *ShortTables) IsOutdated(v state.View) bool {
+	if s == nil {
 		return false
 	}
 	id, _, found := catalog.NamedTable(v, s.Names[0])

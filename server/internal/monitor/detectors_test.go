@@ -126,7 +126,7 @@ var clusterFaults = []fault{
 	{"limit_not_enforced", func(s *snapshot) { s.limits = []tablelimit.Status{{}, {UnlimitedNodes: []uint64{1}}} }},
 	{"purge_blocked", func(s *snapshot) { s.blockedPurges = 1 }},
 	{"regions_in_one_zone few_replicas drop_blocked", func(s *snapshot) {
-		s.risks = &observed.Risks{OneZone: 1, Undropped: 1, Short: observed.ShortTables{Count: 1, Names: make([]metasrv.TableName, 1), Replicas: 2}}
+		s.risks = &observed.Risks{OneZone: 1, Undropped: 1, Short: &observed.ShortTables{Count: 1, Names: make([]metasrv.TableName, 1), Replicas: 2}}
 	}},
 	{"node_tls", func(s *snapshot) {
 		s.tlsRejection = "from 10.0.0.7"

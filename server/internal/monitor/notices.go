@@ -197,7 +197,7 @@ func riskNotices(s *snapshot) (notices []health.Problem) {
 	if m := r.MinInSync; m.Tight > 0 {
 		notices = append(notices, health.NoSpareReplica(m.Tight, m.Default, m.TightTable))
 	}
-	if r.Short.Count > 0 {
+	if r.Short != nil {
 		notices = append(notices, health.TablesShortOfReplicas(r.Short.Count, r.Short.Names, r.Short.Replicas))
 	}
 	if r.DiskFails {

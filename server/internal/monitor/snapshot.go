@@ -173,7 +173,7 @@ func (m *Monitor) readTerm(ctx context.Context, s *snapshot, t *member.Term) {
 	s.risks = m.risks.Load()
 	if s.risks != nil && s.risks.Short.IsOutdated(s.view) {
 		s.risks = new(*s.risks)
-		s.risks.Short = observed.ShortTables{}
+		s.risks.Short = nil
 	}
 	s.violations = m.violations.Load()
 	s.progress = m.Progress.Load()
