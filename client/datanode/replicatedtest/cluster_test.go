@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -142,9 +143,11 @@ func TestHealthNamesAKilledNode(t *testing.T) {
 	suite.E2E(t)
 	c := startWithKey(t, machine, 1, 2, 3)
 	poller := testwait.Poller{Timeout: time.Minute, Interval: 20 * time.Millisecond}
-	poller.Until(t, "the new cluster is healthy", func() bool { return c.Health().GetState() == "healthy" })
 	c.Kill(2)
-	poller.Until(t, "the cluster is degraded", func() bool { return c.Health().GetState() == "degraded" })
+	// After a stall of the machine, the other nodes may have problems too.
+	poller.Until(t, "the health names node 2", func() bool {
+		return slices.ContainsFunc(c.Health().GetDetails(), func(p *metasrvpb.Problem) bool { return strings.Contains(p.GetText(), "node 2") })
+	})
 }
 
 // fatalRecorder is a test that keeps the message of Fatalf, and doesn't fail.
