@@ -217,7 +217,7 @@ func BootstrapPending(id string, wait JoinWait) Problem {
 		return p.run("If the member names a correction, make it. Then wait", cmdAwaitElection)
 	}
 	return p.run("Start the members of --initial-cluster that don't run, each on its machine", cmdStartMember).
-		advise("If other machines have replaced them, name those in --peers").
+		advise("If the cluster now has other members, name them in --peers").
 		run("Or correct what the member names. Then wait", cmdAwaitElection)
 }
 

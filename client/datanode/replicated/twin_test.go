@@ -107,7 +107,7 @@ func (c *cluster) migrate(table string, from metasrv.NodeID) {
 func TestFirstProcessGetsItsIDBack(t *testing.T) {
 	simulateTwins(t, func(_ *testing.T, c *twins) {
 		c.newTerm()
-		c.wantFinding("node_taken_over", "Stop the process at 10.0.0.2:1 for good, and start the process at 10.0.0.1:1")
+		c.wantFinding("node_taken_over", "folder at 10.0.0.1:1 still exists, stop the process at 10.0.0.2:1 for good", "metactl region recover")
 		c.startAndSettle(c.first)
 		c.net.Refuse(c.second.ip, memberHost) // the first process finds the new leader sooner
 		c.newTerm()
