@@ -584,7 +584,7 @@ type ListTableProtectionsResponse struct {
 	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	// The public tables, sorted by id.
 	Tables []*TableProtection `protobuf:"bytes,2,rep,name=tables,proto3" json:"tables,omitempty"`
-	// Token for the next page, which may be empty. Empty on the last page.
+	// Token for the next page. Empty on the last page.
 	NextPageToken string `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

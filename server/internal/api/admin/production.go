@@ -76,16 +76,24 @@ func (s *MaintenanceService) ListTableProtections(
 		return nil, err
 	}
 	resp := &metasrvpb.ListTableProtectionsResponse{Header: view.Header()}
-	limit := min(cmp.Or(int(req.GetLimit()), maxListedProtections), maxListedProtections)
-	err = scan.eachTable(ctx, metasrv.TableID(min(after, math.MaxUint32)), func(t *metasrvpb.TableProtection) bool {
-		if only == 0 || only == t.GetTableId() {
-			resp.Tables = append(resp.Tables, t)
+	tables := func(yield func(*metasrvpb.TableProtection, error) bool) {
+		err := scan.eachTable(ctx, metasrv.TableID(min(after, math.MaxUint32)), func(t *metasrvpb.TableProtection) bool {
+			if only == 0 {
+				return yield(t, nil)
+			}
+			if only == t.GetTableId() {
+				yield(t, nil)
+			}
+			return false
+		})
+		if err != nil {
+			yield(nil, err)
 		}
-		if only == 0 && len(resp.Tables) == limit {
-			resp.NextPageToken = respond.IDPageToken(t.GetTableId())
-		}
-		return only == 0 && resp.NextPageToken == ""
-	})
+	}
+	page := s.budget.NewPage(ctx, min(cmp.Or(req.GetLimit(), maxListedProtections), maxListedProtections)).WithScanRelease(release)
+	resp.NextPageToken, err = respond.Paginate(page, resp, tables,
+		func(t *metasrvpb.TableProtection) error { return page.Add(t) },
+		func(t *metasrvpb.TableProtection) string { return respond.IDPageToken(t.GetTableId()) })
 	return resp, err
 }
 
