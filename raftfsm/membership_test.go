@@ -294,6 +294,8 @@ func TestMemberMoves(t *testing.T) {
 		at, leader := c.leader()
 		moved := (at + 1) % 3
 		c.stop(moved)
+		// Raft logs the address of a failing pipeline without a lock, so let the pipeline end first.
+		time.Sleep(2 * time.Second)
 		ctx := within(t, time.Minute)
 		c.servers[moved].RaftAddr = "elsewhere:1"
 		if _, err := leader.UpdateMember(ctx, c.servers[moved], MemberChangeOptions{}); err != nil {
