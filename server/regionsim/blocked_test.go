@@ -11,6 +11,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -177,6 +178,7 @@ func TestLastUnblockedReplicaKeepsTheRegion(t *testing.T) {
 }
 
 func TestDrainPausesBetweenCopiesThatCantLead(t *testing.T) {
+	suite.Simulation(t)
 	runScenario(t, 2, defaults, func(t *testing.T, c *scenario) {
 		region := c.table("t", 1, 1)[0]
 		leader, _, others := c.roles(region)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/frontend"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -249,6 +250,7 @@ func TestStartFinishesTheDeletionOfAnEngine(t *testing.T) {
 
 // During each copy, more is written than the log keeps.
 func TestOverrunMoveCostsNoReplica(t *testing.T) {
+	suite.Simulation(t)
 	simulateWith(t, onFragileDisk, 1, func(t *testing.T, c *cluster) {
 		n := c.nodes[0]
 		n.faults.set("Scan", func() error {
