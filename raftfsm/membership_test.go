@@ -294,7 +294,7 @@ func TestMemberMoves(t *testing.T) {
 		at, leader := c.leader()
 		moved := (at + 1) % 3
 		c.stop(moved)
-		// Raft logs the address of a failing pipeline without a lock, so let the pipeline end first.
+		// Let the pipeline end first. Raft logs its address without a lock when it fails.
 		time.Sleep(2 * time.Second)
 		ctx := within(t, time.Minute)
 		c.servers[moved].RaftAddr = "elsewhere:1"
