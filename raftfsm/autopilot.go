@@ -55,8 +55,7 @@ func (a Autopilot) chooseRemoval(r roster) (chosen Member, found bool) {
 		isReplaced := voters > a.ExpectedMembers
 		if !m.Voter {
 			// An operator may add a member long before it starts.
-			joinsByItself := memberid.Name(m.Record.GetId()) != m.Record.GetId()
-			isReplaced = joinsByItself && slices.Contains(r.joining, m.Record.GetId()) && voters-silentVoters >= a.ExpectedMembers
+			isReplaced = joinsByItself(m.Record.GetId()) && slices.Contains(r.joining, m.Record.GetId()) && voters-silentVoters >= a.ExpectedMembers
 		}
 		if isReplaced && a.isDead(r, m) && m.Silent > chosen.Silent {
 			chosen = m
@@ -65,6 +64,9 @@ func (a Autopilot) chooseRemoval(r roster) (chosen Member, found bool) {
 	}
 	return chosen, found
 }
+
+// joinsByItself reports whether id is from NewMemberID.
+func joinsByItself(id string) bool { return memberid.Name(id) != id }
 
 // isDead reports whether m has been silent for long enough, no member reaches it, and nobody has
 // announced that it will be back.
@@ -102,15 +104,30 @@ func (a Autopilot) CheckReplacement(members []Member, id string) error {
 
 // runAutopilot removes dead members until ctx is done.
 func (n *Node) runAutopilot(ctx context.Context) {
-	if n.cfg.Autopilot.ExpectedMembers == 0 {
+	if !n.members.hasAutopilot {
 		return
 	}
 	for sleep.For(ctx, autopilotInterval) {
+		n.members.promoteWithoutPlan(ctx)
 		if _, found := n.cfg.Autopilot.chooseRemoval(n.roster()); !found {
 			continue
 		}
 		if err := n.removeDeadMember(ctx); err != nil && ctx.Err() == nil {
 			n.log.Debug("a dead member can't be removed yet", "error", err)
+		}
+	}
+}
+
+// promoteWithoutPlan promotes the joining members while the cluster version allows no MemberPlan.
+// A voter that was lost before it published its version holds that version back until it is
+// replaced.
+func (ms *membership) promoteWithoutPlan(ctx context.Context) {
+	if ms.applied.Position().Version >= machine.MemberPlanVersion {
+		return
+	}
+	for _, s := range ms.group.configuration().Servers {
+		if !isVoter(s) && joinsByItself(string(s.ID)) && ms.monitor.reportOf(s.ID).isReady() {
+			ms.tryAutoPromote(ctx, string(s.ID))
 		}
 	}
 }

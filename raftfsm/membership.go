@@ -45,6 +45,8 @@ type membership struct {
 	versions  *versionGate
 	transfer  *leaderTransfer
 	auditor   JoinAuditor
+	// hasAutopilot is true if Config.Autopilot is on.
+	hasAutopilot bool
 	// reservedStops is Config.ReservedStops.
 	reservedStops func() []string
 

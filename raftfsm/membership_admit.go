@@ -41,7 +41,7 @@ func (ms *membership) admit(ctx context.Context, r *peerpb.JoinRequest, initialA
 	switch {
 	case !related:
 		return joinWait{reason: "an operator to add it, because its --initial-cluster has no address of the cluster that responds", command: addCommand}
-	case !ms.supportsPlanWithout(server.RaftAddr):
+	case !ms.hasAutopilot && !ms.supportsPlanWithout(server.RaftAddr):
 		return joinWait{reason: "all members to run a current release, or for an operator to add and promote it", command: addCommand}
 	case ms.peers.fetchClusterInfos(ctx, []Server{server})[0].GetMemberId() != server.ID:
 		cause := "If that lasts, check DNS, and that no other member has this address"
@@ -89,8 +89,11 @@ func (ms *membership) addOrReplace(ctx context.Context, server Server, mayReplac
 		ms.log.Warn("member removed, because a member with an empty data folder replaces it", "removed", string(old.ID), "successor", server.ID)
 	}
 	// Plan the promotion first. Otherwise a change of the leader could leave a permanent non-voter.
-	if err := c.planPromotion(ctx, server.ID); err != nil {
-		return joinWait{}, err
+	// If the cluster version allows no plan, the autopilot promotes the member.
+	if ms.supportsPlanWithout(server.RaftAddr) {
+		if err := c.planPromotion(ctx, server.ID); err != nil {
+			return joinWait{}, err
+		}
 	}
 	_, err = c.add(ctx, server, MemberChangeOptions{})
 	ms.auditJoin("AddMember", server.ID, server.RaftAddr, err)

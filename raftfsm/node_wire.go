@@ -116,6 +116,7 @@ func (n *Node) wireMembership() {
 		propose: n.Propose, life: n.life, self: n.self, overrides: n.overrides, group: n.group, peers: n.peers,
 		monitor: n.monitor, leader: n.leader, versions: n.versions, transfer: n.transfer,
 		auditor: cfg.Auto.Auditor, reservedStops: cfg.ReservedStops, changeLock: make(chan struct{}, 1),
+		hasAutopilot: cfg.Autopilot.ExpectedMembers > 0,
 	}
 	n.bootstrap = &bootstrapper{
 		cfg: cfg, log: n.log, applied: applied, store: n.storage.store, disk: n.storage.disk,

@@ -14,6 +14,7 @@ import (
 	"github.com/metasrv/metasrv/client"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
+	"github.com/metasrv/metasrv/raftfsm/machine"
 )
 
 // passesReadyz reports whether /readyz of a machine passes.
@@ -76,6 +77,26 @@ func TestReplacedMachinesKeepTheMajority(t *testing.T) {
 			}
 			put(t, cl, "k")
 		}
+	})
+}
+
+// The lost member has never published its version, so the cluster version can't rise before its
+// removal.
+func TestMachineThatIsLostAtTheBootstrapIsReplaced(t *testing.T) {
+	inAutoCluster(t, func(t *testing.T, c *autoCluster) {
+		c.config.Autopilot.ExpectedMembers = 3
+		c.start(0, 1, 2)
+		c.await("a leader", func() bool { return c.leader() >= 0 })
+		others := slices.DeleteFunc([]int{0, 1, 2}, func(i int) bool { return i == c.leader() })
+		kept := []int{c.leader(), others[0], 3}
+		c.kill(others[1])
+		time.Sleep(2 * time.Second)
+		if version := c.node(kept[0]).Status().ClusterVersion; version >= machine.MemberPlanVersion {
+			t.Fatalf("the cluster has version %d, so the member was lost too late", version)
+		}
+		c.start(3)
+		c.awaitMachines(kept...)
+		c.await("the cluster version rises", func() bool { return c.node(3).Status().ClusterVersion == machine.EntryVersion })
 	})
 }
 
