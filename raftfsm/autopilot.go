@@ -108,7 +108,7 @@ func (n *Node) runAutopilot(ctx context.Context) {
 		return
 	}
 	for sleep.For(ctx, autopilotInterval) {
-		n.members.promoteWithoutPlan(ctx)
+		n.promoteWithoutPlan(ctx)
 		if _, found := n.cfg.Autopilot.chooseRemoval(n.roster()); !found {
 			continue
 		}
@@ -118,17 +118,23 @@ func (n *Node) runAutopilot(ctx context.Context) {
 	}
 }
 
-// promoteWithoutPlan promotes the joining members while the cluster version allows no MemberPlan.
-// A voter that was lost before it published its version holds that version back until it is
-// replaced.
-func (ms *membership) promoteWithoutPlan(ctx context.Context) {
-	if ms.applied.Position().Version >= machine.MemberPlanVersion {
-		return
-	}
+// promoteWithoutPlan promotes a joining member while fewer voters respond than are expected. It may
+// have no MemberPlan, because a voter that was lost before it published its version holds the
+// cluster version back until it is replaced.
+func (n *Node) promoteWithoutPlan(ctx context.Context) {
+	ms := n.members
+	responding := 0
+	candidate := ""
 	for _, s := range ms.group.configuration().Servers {
-		if !isVoter(s) && joinsByItself(string(s.ID)) && ms.monitor.reportOf(s.ID).isReady() {
-			ms.tryAutoPromote(ctx, string(s.ID))
+		switch {
+		case isVoter(s) && ms.monitor.unresponsiveDuration(s.ID) < minSilenceForReplacement:
+			responding++
+		case !isVoter(s) && joinsByItself(string(s.ID)) && ms.monitor.reportOf(s.ID).isReady():
+			candidate = string(s.ID)
 		}
+	}
+	if candidate != "" && responding < n.cfg.Autopilot.ExpectedMembers {
+		ms.tryAutoPromote(ctx, candidate)
 	}
 }
 

@@ -41,7 +41,7 @@ func (ms *membership) admit(ctx context.Context, r *peerpb.JoinRequest, initialA
 	switch {
 	case !related:
 		return joinWait{reason: "an operator to add it, because its --initial-cluster has no address of the cluster that responds", command: addCommand}
-	case !ms.hasAutopilot && !ms.supportsPlanWithout(server.RaftAddr):
+	case !ms.supportsPlanWithout(server.RaftAddr) && !ms.joinsWithoutPlan():
 		return joinWait{reason: "all members to run a current release, or for an operator to add and promote it", command: addCommand}
 	case ms.peers.fetchClusterInfos(ctx, []Server{server})[0].GetMemberId() != server.ID:
 		cause := "If that lasts, check DNS, and that no other member has this address"
@@ -60,10 +60,22 @@ func (ms *membership) admit(ctx context.Context, r *peerpb.JoinRequest, initialA
 // supportsPlanWithout reports whether the cluster version allows a MemberPlan, at the latest after
 // the removal of the member at addr. That member may have been lost before it published a version.
 func (ms *membership) supportsPlanWithout(addr string) bool {
-	holdsVersionBack := func(s raft.Server) bool {
-		return string(s.Address) != addr && ms.group.memberRecord(s).GetCommandVersion() < machine.MemberPlanVersion
-	}
+	holdsVersionBack := func(s raft.Server) bool { return string(s.Address) != addr && ms.holdsPlanBack(s) }
 	return ms.applied.Position().Version >= machine.MemberPlanVersion || !slices.ContainsFunc(ms.group.configuration().Servers, holdsVersionBack)
+}
+
+// joinsWithoutPlan reports whether the autopilot may promote a member for which no plan can be
+// stored. Members that respond will raise the cluster version, so only lost ones may hold it back.
+func (ms *membership) joinsWithoutPlan() bool {
+	mayStillPublish := func(s raft.Server) bool {
+		return ms.holdsPlanBack(s) && ms.monitor.unresponsiveDuration(s.ID) < minSilenceForReplacement
+	}
+	return ms.hasAutopilot && !slices.ContainsFunc(ms.group.configuration().Servers, mayStillPublish)
+}
+
+// holdsPlanBack reports whether s has published no version that allows a MemberPlan.
+func (ms *membership) holdsPlanBack(s raft.Server) bool {
+	return ms.group.memberRecord(s).GetCommandVersion() < machine.MemberPlanVersion
 }
 
 // addOrReplace adds server. Before that, it removes the member that has the same address, if it may
