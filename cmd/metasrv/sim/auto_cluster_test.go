@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -181,12 +182,17 @@ func (c *autoCluster) leader() int {
 }
 
 // voters returns the ids of the voters that the metasrv leader knows.
-func (c *autoCluster) voters() (ids []string) {
+func (c *autoCluster) voters() []string {
 	if i := c.leader(); i >= 0 {
-		for _, m := range c.node(i).Members() {
-			if m.Voter {
-				ids = append(ids, m.Record.GetId())
-			}
+		return c.votersKnownTo(i)
+	}
+	return nil
+}
+
+func (c *autoCluster) votersKnownTo(i int) (ids []string) {
+	for _, m := range c.node(i).Members() {
+		if m.Voter {
+			ids = append(ids, m.Record.GetId())
 		}
 	}
 	return ids
@@ -208,14 +214,14 @@ func (c *autoCluster) await(what string, done func() bool) {
 }
 
 // areVoters reports whether the members on the first count machines are the voters, and have
-// caught up.
+// caught up. A promotion that only the leader knows is lost with that leader, so all must know it.
 func (c *autoCluster) areVoters(count int) bool {
 	voters := c.voters()
 	if len(voters) != count {
 		return false
 	}
 	for i, id := range voters {
-		if id != c.id(i) || !c.node(i).Status().CaughtUp {
+		if id != c.id(i) || !c.node(i).Status().CaughtUp || !slices.Equal(c.votersKnownTo(i), voters) {
 			return false
 		}
 	}
