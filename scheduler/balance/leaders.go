@@ -1,35 +1,86 @@
 package balance
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // isTooSlowToLead reports whether n is so much slower than the other nodes that it should lead no
 // regions.
 func (n *Node) isTooSlowToLead() bool { return n.Speed > 0 && n.Speed <= minLeaderSpeed }
 
+// rulesAllowLeader reports whether the placement rules of r allow its leader on the given node.
+func (p *plan) rulesAllowLeader(r *Region, node int) bool {
+	return len(r.Rules) == 0 || p.checkLeaderTransfer(r, node).Violates == 0
+}
+
+// competesForLeader reports whether both the given node and another node may lead r.
+func (p *plan) competesForLeader(r *Region, node int) bool {
+	isRival := func(n int) bool { return n != node && p.rulesAllowLeader(r, n) }
+	return p.rulesAllowLeader(r, node) && slices.ContainsFunc(r.Replicas, isRival)
+}
+
+// computeKeptLeaderships sets keptLeadership, assuming that all pending decisions complete.
+func (p *plan) computeKeptLeaderships() {
+	leaders := make([]int, len(p.nodes))
+	replicas := make([]int, len(p.nodes))
+	count := func(r *Region, sign int) {
+		for i, n := range r.Replicas {
+			if p.cluster.Nodes[n].Live || !p.competesForLeader(r, n) {
+				continue
+			}
+			replicas[n] += sign
+			if i == 0 {
+				leaders[n] += sign
+			}
+		}
+	}
+	for i := range p.cluster.Regions {
+		count(&p.cluster.Regions[i], 1)
+	}
+	for _, d := range p.cluster.Pending {
+		if d.Op == Split {
+			continue
+		}
+		later := d.applyTo(p.cluster.Regions[d.Region])
+		count(&p.cluster.Regions[d.Region], -1)
+		count(&later, 1)
+	}
+	for n := range p.nodes {
+		if leaders[n] > 0 {
+			p.nodes[n].keptLeadership = float64(leaders[n]) / float64(max(leaders[n], replicas[n]))
+		}
+	}
+}
+
 // countLeaders adds r to the leader count of its leader's node. It also divides r among the nodes
 // eligible to lead it, in proportion to capacity, and adds each fraction to that node's
-// fairLeaderShare.
+// fairLeaderShare. The keptLeadership of the other nodes is subtracted first.
 func (p *plan) countLeaders(r *Region) {
 	if len(r.Replicas) == 0 {
 		return
 	}
 	p.nodes[r.Replicas[0]].leaders++
 	weight := func(n int) float32 {
-		if node := &p.cluster.Nodes[n]; !node.Live || node.isTooSlowToLead() || len(r.Rules) > 0 && p.checkLeaderTransfer(r, n).Violates != 0 {
+		if node := &p.cluster.Nodes[n]; !node.Live || node.isTooSlowToLead() || !p.rulesAllowLeader(r, n) {
 			return 0
 		}
 		return max(p.nodes[n].capacity, 1e-9)
 	}
 	sum := float32(0)
+	divisible := 1.0
 	for _, n := range r.Replicas {
 		sum += weight(n)
+		if kept := p.nodes[n].keptLeadership; kept > 0 && p.rulesAllowLeader(r, n) {
+			divisible = max(0, divisible-kept)
+		}
 	}
 	if sum == 0 {
 		p.nodes[r.Replicas[0]].fairLeaderShare++
 		return
 	}
 	for _, n := range r.Replicas {
-		p.nodes[n].fairLeaderShare += float64(weight(n) / sum)
+		p.nodes[n].fairLeaderShare += divisible * float64(weight(n)/sum)
 	}
 }
 
