@@ -82,6 +82,7 @@ func TestEachOutcomeIsReported(t *testing.T) {
 		"skip":    {`t.Log("x"); t.Skip("no\ndisk")`, "SKIP p TestA: a_test.go:1: no disk\n", false},
 		"subtest": {`t.Run("b", func(t *testing.T) { t.SkipNow() })`, "SKIP p TestA/b: no reason was given", false},
 		"failure": {`t.Error("wrong row")`, "wrong row", true},
+		"summary": {`t.Log("x"); t.Error("wrong row"); t.Error("y")`, "FAIL p TestA\n    a_test.go:1: wrong row\n0 passed", true},
 		"timeout": {`select {}`, "test timed out", true},
 		"build":   {`unknown()`, "undefined: unknown", true},
 	} {

@@ -49,7 +49,7 @@ func runTests(ctx context.Context, tree source.Tree, args []string, out io.Write
 		fmt.Fprintf(out, "running %d of the %d tests that the change can affect\n", selected.count(), total)
 	}
 
-	r := &report{out: out, verbose: slices.Contains(flags.Args(), "-v"), running: map[string][]string{}}
+	r := &report{out: out, verbose: slices.Contains(flags.Args(), "-v"), running: map[string][]string{}, firstErrors: map[string]string{}}
 	errs := make([]error, len(dirs))
 	var wg sync.WaitGroup
 	for i, dir := range dirs {

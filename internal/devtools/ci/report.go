@@ -19,6 +19,8 @@ const slowestTests = 10
 // event is a line of go test -json. Test is empty in the events of a whole package.
 type event struct {
 	Action, Package, Test, Output string
+	// OutputType is "error" for the first line of a message that fails the test.
+	OutputType string
 	// Elapsed is in seconds.
 	Elapsed float64
 }
@@ -35,7 +37,10 @@ type report struct {
 
 	mu sync.Mutex
 	// running has the output of the tests that have not ended, by event.name.
-	running         map[string][]string
+	running map[string][]string
+	// firstErrors has the first error of each test. The summary repeats it, because the logs that a
+	// test prints at its end push it out of an excerpt of the output.
+	firstErrors     map[string]string
 	passed          []event
 	failed, skipped []string
 }
@@ -61,6 +66,9 @@ func (r *report) add(line []byte) {
 	switch name := e.name(); e.Action {
 	case "output":
 		r.running[name] = append(r.running[name], e.Output)
+		if e.OutputType == "error" && r.firstErrors[name] == "" {
+			r.firstErrors[name] = strings.TrimSpace(e.Output)
+		}
 	case "fail":
 		r.fail(name)
 	case "skip":
@@ -124,6 +132,9 @@ func (r *report) printSummary() {
 	}
 	for _, name := range r.failed {
 		fmt.Fprintln(r.out, "FAIL", name)
+		if first := r.firstErrors[name]; first != "" {
+			fmt.Fprintf(r.out, "    %.500s\n", first)
+		}
 	}
 	fmt.Fprintf(r.out, "%d passed, %d failed, %d skipped\n", len(r.passed), len(r.failed), len(r.skipped))
 }
