@@ -16,12 +16,13 @@ func (p *plan) rulesAllowLeader(r *Region, node int) bool {
 
 // competesForLeader reports whether both the given node and another node may lead r.
 func (p *plan) competesForLeader(r *Region, node int) bool {
-	isRival := func(n int) bool { return n != node && p.rulesAllowLeader(r, n) }
-	return p.rulesAllowLeader(r, node) && slices.ContainsFunc(r.Replicas, isRival)
+	isOtherCandidate := func(n int) bool { return n != node && p.rulesAllowLeader(r, n) }
+	return p.rulesAllowLeader(r, node) && slices.ContainsFunc(r.Replicas, isOtherCandidate)
 }
 
-// computeKeptLeaderships sets keptLeadership, assuming that all pending decisions complete.
-func (p *plan) computeKeptLeaderships() {
+// computeLeaderRatios sets the leaderRatio of each node, assuming that all pending decisions
+// complete.
+func (p *plan) computeLeaderRatios() {
 	leaders := make([]int, len(p.nodes))
 	replicas := make([]int, len(p.nodes))
 	count := func(r *Region, sign int) {
@@ -48,14 +49,15 @@ func (p *plan) computeKeptLeaderships() {
 	}
 	for n := range p.nodes {
 		if leaders[n] > 0 {
-			p.nodes[n].keptLeadership = float64(leaders[n]) / float64(max(leaders[n], replicas[n]))
+			p.nodes[n].leaderRatio = float64(leaders[n]) / float64(max(leaders[n], replicas[n]))
 		}
 	}
 }
 
 // countLeaders adds r to the leader count of its leader's node. It also divides r among the nodes
 // eligible to lead it, in proportion to capacity, and adds each fraction to that node's
-// fairLeaderShare. The keptLeadership of the other nodes is subtracted first.
+// fairLeaderShare. A node that is not live keeps its leaders until a failover or a drain, so its
+// leaderRatio is subtracted first.
 func (p *plan) countLeaders(r *Region) {
 	if len(r.Replicas) == 0 {
 		return
@@ -68,11 +70,11 @@ func (p *plan) countLeaders(r *Region) {
 		return max(p.nodes[n].capacity, 1e-9)
 	}
 	sum := float32(0)
-	divisible := 1.0
+	remainder := 1.0
 	for _, n := range r.Replicas {
 		sum += weight(n)
-		if kept := p.nodes[n].keptLeadership; kept > 0 && p.rulesAllowLeader(r, n) {
-			divisible = max(0, divisible-kept)
+		if ratio := p.nodes[n].leaderRatio; ratio > 0 && p.rulesAllowLeader(r, n) {
+			remainder = max(0, remainder-ratio)
 		}
 	}
 	if sum == 0 {
@@ -80,7 +82,7 @@ func (p *plan) countLeaders(r *Region) {
 		return
 	}
 	for _, n := range r.Replicas {
-		p.nodes[n].fairLeaderShare += divisible * float64(weight(n)/sum)
+		p.nodes[n].fairLeaderShare += remainder * float64(weight(n)/sum)
 	}
 }
 

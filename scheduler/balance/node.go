@@ -85,9 +85,9 @@ type node struct {
 	// leaders is the number of regions that the node leads, and fairLeaderShare is its fair share.
 	leaders         int
 	fairLeaderShare float64
-	// keptLeadership is 0 for a live node. Any other node keeps its leaders until a failover or a
-	// drain. Of the regions for whose leader it competes, this is the fraction that it leads.
-	keptLeadership float64
+	// leaderRatio is the ratio of leaders to replicas on a node that is not live, and 0 on a live
+	// node. Only regions that another node may also lead count.
+	leaderRatio float64
 	// heavyReplicas is the number of the node's replicas whose load is too high for any node.
 	heavyReplicas int
 	disk          diskUsage

@@ -27,7 +27,7 @@ func (p *plan) computeNodeLoads() {
 			p.maxCapacity = max(p.maxCapacity, float32(n.Capacity))
 		}
 	}
-	p.computeKeptLeaderships()
+	p.computeLeaderRatios()
 	for _, d := range p.cluster.Pending {
 		if d.Op == Split {
 			continue // split advice moves no load
