@@ -118,7 +118,7 @@ func (f *Frontend) createPlaced(ctx context.Context, placed *metasrvpb.RouteResp
 			return f.abort(ctx, plan, err)
 		}
 	}
-	if failed := f.findUnreachable(ctx, placed.GetPeers(), connectTimeout); len(failed) > 0 {
+	if failed := f.findUnreachable(ctx, placed.GetPeers(), f.cfg.ConnectTimeout); len(failed) > 0 {
 		return f.abort(ctx, plan, failed)
 	}
 	if err := f.createAndCommit(ctx, plan, route, create); err != nil {

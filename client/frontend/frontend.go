@@ -47,6 +47,9 @@ type Config struct {
 	// Pinger lets the Frontend report unreachable datanodes, and create tables without them at
 	// once.
 	Pinger datanode.Pinger
+	// ConnectTimeout is how long the creation of a table waits for a datanode's response to the
+	// Pinger. The default is 2 s.
+	ConnectTimeout time.Duration
 	// Routes replaces the Frontend's own route cache. The caller runs it.
 	Routes *client.RouteCache
 	// Zone is the frontend's zone. TryFollower prefers the datanodes that have it as their label
@@ -83,6 +86,7 @@ func New(c *client.Client) *Frontend { return NewWithConfig(c, Config{}) }
 func NewWithConfig(c *client.Client, cfg Config) *Frontend {
 	host, _ := os.Hostname() // empty after an error
 	cfg.Name = strings.ToValidUTF8(cmp.Or(cfg.Name, host, "unnamed"), "?")
+	cfg.ConnectTimeout = cmp.Or(cfg.ConnectTimeout, defaultConnectTimeout)
 	ctx, stop := context.WithCancel(context.Background())
 	f := &Frontend{cfg: cfg, client: c, routes: cfg.Routes, stop: stop, requests: newRequestLog(), sender: "frontend " + cfg.Name}
 	if f.routes == nil {

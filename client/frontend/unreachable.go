@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// connectTimeout is how long a creation tries to reach a datanode. reconnectTimeout replaces it
-	// for a datanode that an earlier creation could not reach.
-	connectTimeout   = 2 * time.Second
+	defaultConnectTimeout = 2 * time.Second
+	// reconnectTimeout replaces Config.ConnectTimeout for a datanode that an earlier creation could
+	// not reach.
 	reconnectTimeout = 200 * time.Millisecond
 	// unreachableMemory limits how long such a datanode is remembered, because its address may
 	// change.

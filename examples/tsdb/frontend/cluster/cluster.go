@@ -46,6 +46,9 @@ type Config struct {
 	// AnswerTimeout is how long a scan waits for a replica to accept a query before it abandons the
 	// replica. It doesn't limit the streaming of rows. The default is 2 s.
 	AnswerTimeout time.Duration
+	// ConnectTimeout is how long the creation of a table tries to reach a datanode before it
+	// chooses another. The default is 2 s.
+	ConnectTimeout time.Duration
 	// RoutePatience is how long a scan waits for a current route from metasrv if no replica serves
 	// a query. After that, the scan retries with the last known route. The default is 3 s.
 	RoutePatience time.Duration
@@ -122,7 +125,7 @@ func New(cfg Config) *Cluster {
 		memory:    memoryBudget{log: overloadLog{logger: cfg.Logger}},
 		searches:  latestRowSearches{slots: semaphore.NewWeighted(maxSearches)},
 	}
-	c.kit = frontend.NewWithConfig(cfg.Client, frontend.Config{Name: cfg.Name, Pinger: c.nodes, Routes: c.routes})
+	c.kit = frontend.NewWithConfig(cfg.Client, frontend.Config{Name: cfg.Name, Pinger: c.nodes, ConnectTimeout: cfg.ConnectTimeout, Routes: c.routes})
 	return c
 }
 

@@ -186,7 +186,7 @@ func begin(t *testing.T, nodes int) *fixture {
 	m := membertest.Start(t, cfg)
 	b := &fixture{client: membertest.Connect(t, m, client.Config{CallTimeout: waitLimit}), member: m}
 	b.Cluster = b.another(t, cluster.Config{
-		Timeout: waitLimit, AnswerTimeout: waitLimit, SchemaAge: time.Nanosecond,
+		Timeout: waitLimit, AnswerTimeout: waitLimit, ConnectTimeout: waitLimit, SchemaAge: time.Nanosecond,
 		Hedge: query.HedgeConfig{AcceptDelay: waitLimit, ResultDelay: waitLimit},
 	})
 	for i := range nodes {

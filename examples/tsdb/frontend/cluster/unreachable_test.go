@@ -11,6 +11,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 	"github.com/metasrv/metasrv/internal/devtools/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -79,6 +80,7 @@ func TestTableIsCreatedWithoutUnreachableNodes(t *testing.T) {
 	suite.E2E(t)
 	// Not parallel: the other datanodes must accept a connection within the frontend's 1 s.
 	b := begin(t, 2)
+	b.Cluster = b.another(t, cluster.Config{Timeout: waitLimit, SchemaAge: time.Nanosecond})
 	why := []string{
 		"datanode 3 can't be reached at " + registerUnreachable(t, b, 3, freeAddr(t)) + ": connection refused",
 		"datanode 4 can't be reached at " + registerUnreachable(t, b, 4, silent(t).Addr().String()) + ": no response in time",
@@ -99,5 +101,19 @@ func TestTableIsCreatedWithoutUnreachableNodes(t *testing.T) {
 	}
 	if _, err := b.Table(t.Context(), b.Name("public", "t")); !errors.Is(err, metasrv.ErrTableNotFound) {
 		t.Errorf("table of a failed creation: %v", err)
+	}
+}
+
+// With a long ConnectTimeout, a creation still waits for a silent datanode after the default time.
+func TestCreationWaitsForConnectTimeout(t *testing.T) {
+	suite.E2E(t)
+	t.Parallel()
+	b := begin(t, 0)
+	registerUnreachable(t, b, 1, silent(t).Addr().String())
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+	defer cancel()
+	err := b.CreateTable(ctx, newTable(b, 1, 1))
+	if err == nil || errors.Is(err, metasrv.ErrNoLiveDatanode) {
+		t.Errorf("the creation has not waited until its deadline: %v", err)
 	}
 }
