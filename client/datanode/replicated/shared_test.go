@@ -154,8 +154,11 @@ func TestSharedWritesShareAnObject(t *testing.T) {
 	simulateShared(t, 1, func(t *testing.T, c *sharedCluster) {
 		c.count(1, nil)
 		time.Sleep(recordDelay)
-		// The large values need several groups.
-		for valueBytes, maxObjects := range map[int]int64{1: 2, batchBytes / 10: 7} {
+		// The large values need several groups. They come last, because the next writes would take
+		// one more object.
+		maxObjectsFor := map[int]int64{1: 2, batchBytes / 10: 7}
+		for _, valueBytes := range []int{1, batchBytes / 10} {
+			maxObjects := maxObjectsFor[valueBytes]
 			before := c.logObjects.Load()
 			var clients sync.WaitGroup
 			for i := range 50 {
