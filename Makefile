@@ -57,8 +57,8 @@ help: ## Print this list
 ##@ Build and try
 
 # The commit and its date, for the version command. Without git, they are unknown.
-CLI := github.com/metasrv/metasrv/cmd/internal/cli
-SOURCE = $(shell git log -1 --format='-X $(CLI).builtFrom=%H -X $(CLI).builtOn=%cs' 2>/dev/null)
+RELEASE_PACKAGE := github.com/metasrv/metasrv/internal/release
+SOURCE = $(shell git log -1 --format='-X $(RELEASE_PACKAGE).builtFrom=%H -X $(RELEASE_PACKAGE).builtOn=%cs' 2>/dev/null)
 EXAMPLE_SOURCE = $(shell git log -1 --format='-X main.builtFrom=%h -X main.builtOn=%cs' 2>/dev/null)
 
 .PHONY: build
@@ -68,7 +68,7 @@ build: ## Build bin/metasrv, bin/metactl, bin/tsdb and the programs that drive t
 
 .PHONY: controller
 controller: ## Build bin/metasrv-controller, the controller of the Helm chart
-	$(GO) build -C deploy/controller -o $(BIN)/metasrv-controller .
+	$(GO) build -C deploy/controller -ldflags "$(SOURCE)" -o $(BIN)/metasrv-controller .
 
 .PHONY: pebble
 pebble: ## Build bin/pebble, the example of a storage engine
@@ -746,7 +746,7 @@ image-licences:
 
 .PHONY: image-files
 image-files: static image-licences
-	CGO_ENABLED=0 GOOS=linux $(GO) build -C deploy/controller -trimpath -ldflags "-s -w" -o $(BIN)/static/metasrv-controller .
+	CGO_ENABLED=0 GOOS=linux $(GO) build -C deploy/controller -trimpath -ldflags "-s -w $(SOURCE)" -o $(BIN)/static/metasrv-controller .
 
 .PHONY: image
 image: image-files ## Build the container image IMAGE (metasrv) with docker or podman, or else with buildah as bin/image.tar

@@ -17,8 +17,8 @@ import (
 	"go.opentelemetry.io/otel"
 	"golang.org/x/term"
 
-	"github.com/metasrv/metasrv/cmd/internal/cli"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
+	"github.com/metasrv/metasrv/internal/release"
 	"github.com/metasrv/metasrv/internal/tracing"
 )
 
@@ -32,7 +32,7 @@ func main() {
 	env.Color = os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "" && os.Getenv("TERM") != "dumb"
 	// Export traces if the OTEL_* environment variables configure an exporter.
 	spans := tracing.Open(ctx, tracing.Config{
-		Service: "metactl", Version: cli.Version(), Console: os.Stderr, Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
+		Service: "metactl", Version: release.Version(), Console: os.Stderr, Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
 	})
 	if spans != nil {
 		otel.SetTracerProvider(spans)

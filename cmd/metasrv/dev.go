@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/metasrv/metasrv/cmd/internal/cli"
 	"github.com/metasrv/metasrv/internal/heap"
+	"github.com/metasrv/metasrv/internal/release"
 	"github.com/metasrv/metasrv/internal/shell"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/server"
@@ -58,7 +58,7 @@ func newDevCommand() *cobra.Command {
 		if err := logs.validate(); err != nil {
 			return err
 		}
-		cfg.Version = cli.Version()
+		cfg.Version = release.Version()
 		logs.applyTo(&cfg, cmd.ErrOrStderr(), collectSettings(cmd.Flags(), from))
 		return runDev(cmd, cfg)
 	})

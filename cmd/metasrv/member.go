@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/metasrv/metasrv/cmd/internal/cli"
+	"github.com/metasrv/metasrv/internal/release"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 	"github.com/metasrv/metasrv/server"
@@ -94,7 +95,7 @@ func (m *serverFlags) config() (server.Config, error) {
 	cfg.InitialCluster, cfg.InitialClusterState = initialMembers, raftfsm.ClusterState(m.initialState)
 	cfg.Timing = cfg.Timing.WithElection(m.electionTimeout)
 	cfg.LogStore, cfg.Log = logstore.Kind(m.logStore), logstore.RetainEntries(m.logEntries)
-	cfg.Version, cfg.LeaderPriority = cli.Version(), new(m.priority)
+	cfg.Version, cfg.LeaderPriority = release.Version(), new(m.priority)
 	cfg.SetAutoDefaults()
 	return cfg, errors.Join(errs...)
 }

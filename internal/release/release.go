@@ -1,4 +1,4 @@
-// Package release holds the release number of metasrv and metactl.
+// Package release identifies the release and the build of the programs.
 package release
 
 // Number is the release of this source code. Between releases, it is the next number with "-dev".

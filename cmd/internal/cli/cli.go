@@ -5,8 +5,6 @@ package cli
 import (
 	"fmt"
 	"io"
-	"regexp"
-	"runtime/debug"
 	"strings"
 	"unicode/utf8"
 
@@ -24,9 +22,8 @@ func SetupRootCommand(root *cobra.Command, noArgs cobra.PositionalArgs) {
 		_, err := io.WriteString(cmd.OutOrStderr(), usage(cmd))
 		return err
 	})
-	commit, day := buildCommit()
-	line := root.Name() + " " + describeBuild(Version(), commit, day) + "\n"
-	root.Version = Version()
+	line := root.Name() + " " + release.Describe() + "\n"
+	root.Version = release.Version()
 	root.SetVersionTemplate(line)
 	root.AddCommand(&cobra.Command{
 		Use: "version", Short: "Print the version", Example: "  " + root.Name() + " version", Args: noArgs,
@@ -36,67 +33,6 @@ func SetupRootCommand(root *cobra.Command, noArgs cobra.PositionalArgs) {
 		},
 	}, manCommand())
 	addCompletion(root)
-}
-
-// Version identifies this build: a module version, a commit, or "devel". Members compare their
-// states only if it is equal, so the release number, which many commits share, can't replace it.
-func Version() string {
-	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" && info.Main.Version != "(devel)" {
-		return info.Main.Version
-	}
-	if commit, _ := buildCommit(); len(commit) >= 12 {
-		return "devel-" + commit[:12]
-	}
-	return "devel"
-}
-
-// describeBuild returns the version, and in parentheses the release number, the commit and its date
-// as far as they are known. It omits the commit if the version already contains it. The version
-// comes first, because scripts compare that word with the version that a member reports.
-func describeBuild(version, commit, day string) string {
-	source := []string{"release " + release.Number}
-	if commit = commit[:min(12, len(commit))]; commit != "" && !strings.Contains(version, commit) {
-		source = append(source, commit)
-	}
-	if day != "" {
-		source = append(source, day)
-	}
-	return version + " (" + strings.Join(source, ", ") + ")"
-}
-
-// builtFrom and builtOn are the commit hash and commit date of the build. "make build" sets them,
-// because Go's own VCS stamping may be disabled.
-var builtFrom, builtOn string
-
-// pseudoVersion matches the version that Go gives to a commit without a tag, such as
-// v0.1.1-0.20261221093000-0123456789ab.
-var pseudoVersion = regexp.MustCompile(`[-.](\d{4})(\d\d)(\d\d)\d{6}-([0-9a-f]{12})$`)
-
-// buildCommit returns the commit hash and commit date (such as 2026-12-21) of this build. Either is
-// "" if unknown.
-func buildCommit() (commit, day string) {
-	commit, day = builtFrom, builtOn
-	info, ok := debug.ReadBuildInfo()
-	if commit != "" || !ok {
-		return commit, day
-	}
-	return commitFromBuildInfo(info)
-}
-
-// commitFromBuildInfo returns the commit and its date from the build information.
-func commitFromBuildInfo(info *debug.BuildInfo) (commit, day string) {
-	if of := pseudoVersion.FindStringSubmatch(info.Main.Version); of != nil {
-		commit, day = of[4], strings.Join(of[1:4], "-")
-	}
-	for _, s := range info.Settings {
-		switch s.Key {
-		case "vcs.revision":
-			commit = s.Value
-		case "vcs.time":
-			day, _, _ = strings.Cut(s.Value, "T")
-		}
-	}
-	return commit, day
 }
 
 // usage returns the usage text of cmd. Unlike cobra's default template, it formats flags with

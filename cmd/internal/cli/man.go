@@ -12,6 +12,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/cobra/doc"
 	"github.com/spf13/pflag"
+
+	"github.com/metasrv/metasrv/internal/release"
 )
 
 // manCommand returns the command that writes manual pages. It is for packagers, so the help doesn't
@@ -21,18 +23,21 @@ func manCommand() *cobra.Command {
 		Use: "man FOLDER", Short: "Write a manual page for each command into a folder", Hidden: true,
 		Args:              cobra.ExactArgs(1),
 		PersistentPreRunE: func(*cobra.Command, []string) error { return nil },
-		RunE:              func(cmd *cobra.Command, args []string) error { return writeManual(cmd.Root(), args[0]) },
+		RunE: func(cmd *cobra.Command, args []string) error {
+			_, day := release.Commit()
+			return writeManual(cmd.Root(), args[0], day)
+		},
 	}
 }
 
 // writeManual writes the man pages of root and its subcommands, such as metactl-node-list.1. The
-// pages carry the commit date, so that builds are reproducible.
-func writeManual(root *cobra.Command, folder string) error {
+// pages carry day, the date of the commit, so that builds are reproducible.
+func writeManual(root *cobra.Command, folder, day string) error {
 	if err := os.MkdirAll(folder, 0o755); err != nil {
 		return err
 	}
-	header := &doc.GenManHeader{Section: "1", Source: root.Name() + " " + Version(), Manual: "metasrv"}
-	if _, day := buildCommit(); day != "" {
+	header := &doc.GenManHeader{Section: "1", Source: root.Name() + " " + root.Version, Manual: "metasrv"}
+	if day != "" {
 		date, err := time.Parse(time.DateOnly, day)
 		if err != nil {
 			return err

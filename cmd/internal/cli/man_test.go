@@ -11,14 +11,12 @@ import (
 
 // The manual has the same texts as the help.
 func TestManual(t *testing.T) {
-	builtFrom, builtOn = "0123456789abcdef", "2026-12-21"
-	defer func() { builtFrom, builtOn = "", "" }()
 	var b strings.Builder
 	root := newTree(&b)
 	root.Long = "tool sets TOOL_* variables, such as <this>:\n\n  TOOL_A_B=*"
 	folder := filepath.Join(t.TempDir(), "man1")
-	root.SetArgs([]string{"man", folder})
-	if err := root.Execute(); err != nil {
+	root.Version = "devel-0123456789ab"
+	if err := writeManual(root, folder, "2026-12-21"); err != nil {
 		t.Fatal(err)
 	}
 	pages, err := filepath.Glob(folder + "/*")

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/metasrv/metasrv/cmd/internal/cli"
+	"github.com/metasrv/metasrv/internal/release"
 )
 
 // bundle writes a debug bundle as a .tar.gz archive. It is safe for concurrent use.
@@ -45,7 +45,7 @@ type bundleFile struct {
 // newBundle returns a bundle that writes to w, with all files under the given top-level folder.
 func newBundle(w io.Writer, folder string) *bundle {
 	zip := gzip.NewWriter(w)
-	return &bundle{folder: folder, zip: zip, tar: tar.NewWriter(zip), manifest: manifest{Created: time.Now().UTC(), Metactl: cli.Version()}}
+	return &bundle{folder: folder, zip: zip, tar: tar.NewWriter(zip), manifest: manifest{Created: time.Now().UTC(), Metactl: release.Version()}}
 }
 
 // add adds a file to the archive. If the file is missing or incomplete, the last argument gives the
