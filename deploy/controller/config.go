@@ -20,6 +20,8 @@ type config struct {
 	endpoints                 []string
 	interval                  time.Duration
 	httpAddr, restoreKey      string
+	// zoneSelector selects the pods that get the zone of their machine.
+	zoneSelector string
 
 	members, datanodes         int
 	hasDatanodes               bool
@@ -38,12 +40,17 @@ func parseFlags(args []string, output io.Writer) (config, error) {
 	var c config
 	f := flag.NewFlagSet(program, flag.ContinueOnError)
 	f.SetOutput(output)
+	f.Usage = func() {
+		fmt.Fprintf(output, "Usage: %s FLAG... | version | await-zone LABELS-FILE\n", program)
+		f.PrintDefaults()
+	}
 	f.StringVar(&c.namespace, "namespace", "", "the namespace of the release")
 	f.StringVar(&c.name, "name", "", "the name of the members' StatefulSet, and the prefix of the other objects")
 	f.StringVar(&c.revision, "revision", "", "act only on StatefulSets with this value in the annotation "+revisionKey)
 	f.Func("endpoints", "the gRPC `addresses` of metasrv, separated by commas", listFlag(&c.endpoints))
 	f.DurationVar(&c.interval, "interval", 2*time.Second, "the pause between two rounds")
-	f.StringVar(&c.httpAddr, "http-addr", ":8080", "the address of /livez and /readyz")
+	f.StringVar(&c.httpAddr, "http-addr", ":8080", "the address of /livez, /readyz and /metrics")
+	f.StringVar(&c.zoneSelector, "copy-zones", "", "copy the zone label of their machines to the pods of this `selector`")
 	f.StringVar(&c.restoreKey, "restore-key", "", "the key to add to the status ConfigMap once the cluster has a leader")
 	f.IntVar(&c.members, "members", 0, "the number of members")
 	f.IntVar(&c.datanodes, "datanodes", 0, "the number of datanodes, or the first number with --max-datanodes (default: no such StatefulSet)")

@@ -25,20 +25,33 @@ type failure struct {
 	backoff time.Duration
 }
 
-// controller runs rounds. Between them it keeps only failures, keyed by the text of the step.
+// controller runs rounds. Of what it keeps between them, only the failures affect its plans.
 type controller struct {
-	cfg      config
-	kube     kubernetes
-	dial     func(context.Context) (metasrvClient, error)
-	now      func() time.Time
-	log      *slog.Logger
+	cfg  config
+	kube kubernetes
+	dial func(context.Context) (metasrvClient, error)
+	// probe returns an error unless a member responds at a gRPC address.
+	probe   func(ctx context.Context, addr string) error
+	now     func() time.Time
+	log     *slog.Logger
+	metrics *metrics
+	// failures is keyed by the text of the step, and progress by the key of the set.
 	failures map[string]failure
+	progress map[string]*progress
+}
+
+func newController(cfg config, kube kubernetes, d dialer, log *slog.Logger) *controller {
+	return &controller{
+		cfg: cfg, kube: kube, dial: d.dial, probe: d.probe, now: time.Now, log: log, metrics: newMetrics(),
+		failures: map[string]failure{}, progress: map[string]*progress{},
+	}
 }
 
 // loop runs rounds until ctx ends. ready is true while everything is as wanted.
 func (c *controller) loop(ctx context.Context, ready *atomic.Bool) {
 	for first := true; ctx.Err() == nil; first = false {
 		settled, err := c.round(ctx)
+		c.metrics.observeRound(c.now(), err)
 		if err != nil {
 			c.log.Warn("the round failed", "error", err)
 		} else {
@@ -56,11 +69,14 @@ func (c *controller) loop(ctx context.Context, ready *atomic.Bool) {
 
 // round observes, plans and acts once. It reports whether everything was as wanted.
 func (c *controller) round(ctx context.Context) (settled bool, err error) {
+	var problem string
+	if err := c.copyZones(ctx); err != nil {
+		problem = "can't copy the zones of machines: " + err.Error()
+	}
 	o, err := c.observeKubernetes(ctx)
 	if err != nil {
 		return false, err
 	}
-	var problem string
 	if err := c.issueCertificates(ctx, o); err != nil {
 		problem = "can't issue certificates: " + err.Error()
 	}
@@ -72,28 +88,39 @@ func (c *controller) round(ctx context.Context) (settled bool, err error) {
 		if err := o.observeMetasrv(ctx, api.metasrv); err != nil {
 			c.log.Warn("can't read from metasrv", "error", err)
 		}
+		o.probeMembers(ctx, c.probe)
 	}
 	settled = true
 	statuses := map[string]string{}
 	for _, s := range o.sets() {
-		if !o.owns(s) {
-			statuses[s.key] = "waiting: the StatefulSet is of another revision than the controller. If an upgrade has failed, repeat it or roll it back"
-			settled = false
-			continue
+		out := c.reconcile(ctx, api, o, s)
+		if s == o.members && problem != "" && o.owns(s) {
+			out = outcome{status: problem}
 		}
-		o.checkStops(ctx, api.metasrv, s)
-		next := o.plan(s)
-		status := c.take(ctx, api, next)
-		for _, hold := range o.planHolds(s) {
-			c.take(ctx, api, hold)
-		}
-		if s == o.members {
-			status = cmp.Or(problem, status, c.take(ctx, api, o.planSettings()))
-		}
-		settled = settled && (status == "" || next.optional)
-		statuses[s.key] = o.withKubectl(cmp.Or(status, statusReady))
+		out.status = o.withKubectl(out.status)
+		c.track(ctx, o, s, out)
+		settled = settled && out.settled
+		statuses[s.key] = cmp.Or(out.status, statusReady)
 	}
 	return settled, c.publish(ctx, o, statuses)
+}
+
+// reconcile takes the next step for s, and updates the marks of its pods.
+func (c *controller) reconcile(ctx context.Context, api clients, o *snapshot, s *set) outcome {
+	if !o.owns(s) {
+		return outcome{status: waitPrefix + "the StatefulSet is of another revision than the controller. If an upgrade has failed, repeat it or roll it back"}
+	}
+	o.checkStops(ctx, api.metasrv, s)
+	out := c.take(ctx, api, o.plan(s))
+	for _, mark := range o.planMarks(s) {
+		c.take(ctx, api, mark)
+	}
+	if s == o.members {
+		if setting := c.take(ctx, api, o.planSettings()); out.settled && setting.status != "" {
+			return setting
+		}
+	}
+	return out
 }
 
 // withKubectl makes the metactl commands in text run in the pod of a member.
@@ -110,11 +137,21 @@ func (o *snapshot) yieldOnFailure(s step) step {
 	return s
 }
 
-// take executes a step, and returns the sentence for the status.
-func (c *controller) take(ctx context.Context, api clients, s step) string {
+// stepResult is what became of an action. It is empty for a wait, and for a skipped action.
+type stepResult string
+
+const (
+	stepTaken  stepResult = "taken"
+	stepFailed stepResult = "failed"
+)
+
+// take executes a step.
+func (c *controller) take(ctx context.Context, api clients, s step) outcome {
+	out := outcome{status: s.text, settled: s.text == "" || s.optional}
 	last := c.failures[s.text]
 	if s.do == nil || c.now().Sub(last.at) < last.backoff {
-		return cmp.Or(last.status, s.text)
+		out.status = cmp.Or(last.status, s.text)
+		return out
 	}
 	delete(c.failures, s.text)
 	switch err := s.do(ctx, api); {
@@ -122,13 +159,14 @@ func (c *controller) take(ctx context.Context, api clients, s step) string {
 		c.log.Info("skipped a step, because its object has changed", "step", s.text)
 	case err != nil:
 		c.log.Warn("a step failed", "step", s.text, "error", err)
-		status := fmt.Sprintf("waiting: %s failed: %v", s.text, err)
-		c.failures[s.text] = failure{status, c.now(), min(2*last.backoff+time.Second, maxBackoff)}
-		return status
+		out.status = fmt.Sprintf("%s%s failed: %v", waitPrefix, s.text, err)
+		out.result = stepFailed
+		c.failures[s.text] = failure{out.status, c.now(), min(2*last.backoff+time.Second, maxBackoff)}
 	default:
 		c.log.Info("took a step", "step", s.text)
+		out.result = stepTaken
 	}
-	return s.text
+	return out
 }
 
 // publish updates the status ConfigMap.

@@ -70,7 +70,7 @@ func (o *snapshot) shrinkDatanodes() step {
 	case len(p.nodes) > 1:
 		ids, _ := p.ids()
 		return wait(fmt.Sprintf("the nodes %v all have the labels of pod %s; remove the outdated ones with: metactl node remove ID", ids, p.name))
-	case (p.isPending() || o.isBroken(p)) && !slices.ContainsFunc(o.cluster.nodes, isAnonymous):
+	case (p.isPending() || o.isBroken(p) || o.isOutOfService(p)) && !slices.ContainsFunc(o.cluster.nodes, isAnonymous):
 		return s.scale(p.ordinal) // it has never registered
 	}
 	return wait(o.whyUnknown(s, p))

@@ -11,7 +11,9 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	quantity "k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
 )
@@ -33,6 +35,11 @@ type fakeKubernetes struct {
 	// claims is keyed by the name of the pod.
 	claims  map[string]*corev1.PersistentVolumeClaim
 	secrets map[string]*corev1.Secret
+	events  []*corev1.Event
+	// zone is the zone of all machines.
+	zone string
+	// growErr refuses each larger request of a claim.
+	growErr error
 	// staleClaims lets the StatefulSet controller create a pod for a claim that is being deleted.
 	staleClaims bool
 	// writesLeft is the number of writes until the controller is killed. Negative: no limit.
@@ -51,10 +58,17 @@ func newFakeKubernetes() *fakeKubernetes {
 	for _, name := range []string{memberSet, datanodeSet} {
 		s := &appsv1.StatefulSet{ObjectMeta: k.newMeta(name, name)}
 		s.Spec = appsv1.StatefulSetSpec{Replicas: new(int32(1)), MinReadySeconds: 10, Selector: &metav1.LabelSelector{MatchLabels: s.Labels}}
+		template := corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: "data"}}
+		template.Spec.Resources.Requests = storage("10Gi")
+		s.Spec.VolumeClaimTemplates = []corev1.PersistentVolumeClaim{template}
 		s.Annotations[revisionKey], s.Status.UpdateRevision = "1", "v1"
 		k.sets[name] = s
 	}
 	return k
+}
+
+func storage(size string) corev1.ResourceList {
+	return corev1.ResourceList{corev1.ResourceStorage: quantity.MustParse(size)}
 }
 
 func (k *fakeKubernetes) newMeta(name, set string) metav1.ObjectMeta {
@@ -115,6 +129,7 @@ func (k *fakeKubernetes) createPod(s *appsv1.StatefulSet, name string) {
 	k.pods[name].Labels[appsv1.StatefulSetRevisionLabel] = s.Status.UpdateRevision
 	if k.claims[name] == nil {
 		k.claims[name] = &corev1.PersistentVolumeClaim{ObjectMeta: k.newMeta("data-"+name, s.Name)}
+		k.claims[name].Spec = *s.Spec.VolumeClaimTemplates[0].Spec.DeepCopy()
 		k.claims[name].Status.Phase = corev1.ClaimPending
 	}
 }
@@ -125,7 +140,9 @@ func (k *fakeKubernetes) terminate(object metav1.Object) {
 }
 
 func (k *fakeKubernetes) setRunning(pod *corev1.Pod, ready bool) {
-	k.claims[pod.Name].Status.Phase = corev1.ClaimBound
+	if claim := k.claims[pod.Name]; claim.Status.Phase != corev1.ClaimBound {
+		claim.Status = corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound, Capacity: claim.Spec.Resources.Requests.DeepCopy()}
+	}
 	pod.Status.Phase, pod.Status.ContainerStatuses = corev1.PodRunning, nil
 	if ready != k.isReady(pod.Name) {
 		status := map[bool]corev1.ConditionStatus{true: corev1.ConditionTrue, false: corev1.ConditionFalse}[ready]
@@ -155,7 +172,7 @@ func (k *fakeKubernetes) writeUnchanged(r resource, read metav1.Object, apply fu
 		statefulSets: k.sets[name], pods: k.pods[name], claims: k.claims[name], secrets: k.secrets[name], configMaps: &k.status,
 	}[r]
 	return k.write(func() error {
-		if stored.GetResourceVersion() != read.GetResourceVersion() {
+		if version := read.GetResourceVersion(); version != "" && version != stored.GetResourceVersion() {
 			return apierrors.NewConflict(corev1.Resource(string(r)), name, errors.New("changed"))
 		}
 		apply(stored)
@@ -172,21 +189,50 @@ func (k *fakeKubernetes) get(_ context.Context, _ resource, name string, into ru
 		k.secrets[name].DeepCopyInto(into)
 	case *corev1.ConfigMap:
 		k.status.DeepCopyInto(into)
+	case *corev1.Node:
+		into.Labels = map[string]string{corev1.LabelTopologyZone: k.zone}
 	}
 	return nil
 }
 
-func (k *fakeKubernetes) list(_ context.Context, _ resource, selector string, into runtime.Object) error {
-	for i := range maxPods {
-		name := podName(strings.TrimPrefix(selector, "set="), i)
-		if list, ok := into.(*corev1.PodList); ok && k.pods[name] != nil {
-			list.Items = append(list.Items, *k.pods[name].DeepCopy())
+func (k *fakeKubernetes) list(_ context.Context, _ resource, text string, into runtime.Object) error {
+	selector, err := labels.Parse(text)
+	if err != nil {
+		return err
+	}
+	switch list := into.(type) {
+	case *corev1.PodList:
+		for _, pod := range k.pods {
+			if selector.Matches(labels.Set(pod.Labels)) {
+				list.Items = append(list.Items, *pod.DeepCopy())
+			}
 		}
-		if list, ok := into.(*corev1.PersistentVolumeClaimList); ok && k.claims[name] != nil {
-			list.Items = append(list.Items, *k.claims[name].DeepCopy())
+	case *corev1.PersistentVolumeClaimList:
+		for _, claim := range k.claims {
+			if selector.Matches(labels.Set(claim.Labels)) {
+				list.Items = append(list.Items, *claim.DeepCopy())
+			}
 		}
 	}
 	return nil
+}
+
+func (k *fakeKubernetes) create(_ context.Context, _ resource, object runtime.Object) error {
+	if event, ok := object.(*corev1.Event); ok {
+		k.events = append(k.events, event)
+		return nil
+	}
+	return k.write(func() error {
+		claim := object.(*corev1.PersistentVolumeClaim).DeepCopy()
+		name := strings.TrimPrefix(claim.Name, "data-")
+		if k.claims[name] != nil {
+			return apierrors.NewAlreadyExists(corev1.Resource(string(claims)), claim.Name)
+		}
+		claim.ObjectMeta = k.newMeta(claim.Name, claim.Labels["set"])
+		claim.Status.Phase = corev1.ClaimPending
+		k.claims[name] = claim
+		return nil
+	})
 }
 
 func (c changes) applyTo(values map[string]string) {
@@ -199,6 +245,9 @@ func (c changes) applyTo(values map[string]string) {
 
 func (k *fakeKubernetes) patch(_ context.Context, r resource, object metav1.Object, p patch) error {
 	name := object.GetName()
+	if r == claims && p.Spec != nil && k.growErr != nil {
+		return k.growErr
+	}
 	return k.writeUnchanged(r, object, func(stored metav1.Object) {
 		p.Metadata.Labels.applyTo(stored.GetLabels())
 		p.Metadata.Annotations.applyTo(stored.GetAnnotations())
@@ -206,11 +255,13 @@ func (k *fakeKubernetes) patch(_ context.Context, r resource, object metav1.Obje
 		for key, value := range p.StringData {
 			k.secrets[name].Data[key] = []byte(value)
 		}
-		if p.Spec != nil {
-			for i := p.Spec.Replicas; i < k.replicas(name); i++ {
+		if claim, ok := stored.(*corev1.PersistentVolumeClaim); ok && p.Spec != nil {
+			claim.Spec.Resources = *p.Spec.Resources
+		} else if p.Spec != nil {
+			for i := *p.Spec.Replicas; i < k.replicas(name); i++ {
 				k.beforeLoss("scale in", podName(name, i))
 			}
-			k.scale(name, p.Spec.Replicas)
+			k.scale(name, *p.Spec.Replicas)
 		}
 	})
 }

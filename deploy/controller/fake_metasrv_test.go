@@ -18,6 +18,9 @@ const (
 	done, rejected = metasrvpb.DecisionState_DECISION_STATE_DONE, metasrvpb.DecisionState_DECISION_STATE_REJECTED
 )
 
+// unreachedByPeers is the problem of a node that falls out of sync, so that no other node may stop.
+const unreachedByPeers = "other datanodes can't reach it"
+
 // fakeMetasrv is a model of metasrv. TestControllerWithRealCluster checks its assumptions.
 type fakeMetasrv struct {
 	grpc.ClientConnInterface
@@ -27,15 +30,19 @@ type fakeMetasrv struct {
 	clusterID   uint64
 	quarantined bool
 	// members, nodes and reserved are keyed by the name of the pod, which is also a member's id.
-	members    map[string]*metasrvpb.Member
-	nodes      map[string]*metasrvpb.Node
-	reserved   map[string]time.Time
-	removing   map[uint64]bool
-	limits     *metasrvpb.SchedulerLimits
-	policy     *metasrvpb.PolicySetting
-	pause      *metasrvpb.SchedulerPause
-	decisions  []*metasrvpb.Decision
-	procedures []*metasrvpb.Procedure
+	members  map[string]*metasrvpb.Member
+	nodes    map[string]*metasrvpb.Node
+	reserved map[string]time.Time
+	removing map[uint64]bool
+	// deaf has the members that vote, but serve no gRPC.
+	deaf map[string]bool
+	// leaderHidden keeps the controller from finding the metasrv leader.
+	leaderHidden bool
+	limits       *metasrvpb.SchedulerLimits
+	policy       *metasrvpb.PolicySetting
+	pause        *metasrvpb.SchedulerPause
+	decisions    []*metasrvpb.Decision
+	procedures   []*metasrvpb.Procedure
 	// stopReasons refuse each stop, acceptErr each acceptance, and removeErr each removal.
 	stopReasons          []string
 	acceptErr, removeErr error
@@ -45,6 +52,23 @@ type fakeMetasrv struct {
 
 func (m *fakeMetasrv) dial(context.Context) (metasrvClient, error) {
 	return metasrvClient{metasrvpb.NewClusterClient(m), metasrvpb.NewMaintenanceClient(m), metasrvpb.NewSchedulerClient(m), m}, nil
+}
+
+func (m *fakeMetasrv) probe(_ context.Context, addr string) error {
+	if m.deaf[shortHost(addr)] {
+		return errors.New("connection refused")
+	}
+	return nil
+}
+
+// servesCalls reports whether there is a metasrv leader that serves gRPC.
+func (m *fakeMetasrv) servesCalls() bool {
+	for name, member := range m.members {
+		if m.deaf[name] && (member.Leader || len(m.members) == 1) {
+			return false
+		}
+	}
+	return m.hasLeader() && !m.leaderHidden
 }
 
 func (m *fakeMetasrv) Close() error { return nil }
@@ -76,6 +100,11 @@ func (m *fakeMetasrv) verdict(pod string) *metasrvpb.StopVerdict {
 	if n := m.nodes[pod]; n != nil {
 		m.scanned += int(n.Replicas)
 		reasons = slices.Clone(m.stopReasons)
+		for _, other := range m.nodes {
+			if other.Problem == unreachedByPeers && n.Problem == "" {
+				reasons = append(reasons, "regions would have too few in-sync replicas")
+			}
+		}
 	} else if m.respondingWithout(pod) <= len(m.members)/2 {
 		reasons = []string{"no majority would be left"}
 	}
@@ -88,7 +117,7 @@ func (m *fakeMetasrv) verdict(pod string) *metasrvpb.StopVerdict {
 }
 
 func (m *fakeMetasrv) Invoke(_ context.Context, _ string, request, reply any, _ ...grpc.CallOption) error {
-	if !m.hasLeader() {
+	if !m.servesCalls() {
 		return errors.New("no leader")
 	}
 	if response := m.read(request.(proto.Message)); response != nil {

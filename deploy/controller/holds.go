@@ -86,7 +86,7 @@ func (p *slot) heldBecause() string {
 // holdReason returns why the pod must not be evicted, or "".
 func (o *snapshot) holdReason(s *set, p *slot) string {
 	switch problem := o.firstProblem(s.active()); {
-	case s.replicas() == 1 || o.isBroken(p):
+	case s.replicas() == 1 || o.isBroken(p) || o.isDispensable(s, p):
 		return ""
 	case problem != "":
 		return problem
@@ -102,21 +102,46 @@ func (o *snapshot) holdReason(s *set, p *slot) string {
 	return ""
 }
 
-// planHolds returns a step for each pod whose hold must change.
-func (o *snapshot) planHolds(s *set) (steps []step) {
+// planMarks returns a step for each pod whose labels or annotations must change.
+func (o *snapshot) planMarks(s *set) (steps []step) {
 	for _, p := range s.active() {
 		if !p.exists() {
 			continue
 		}
-		switch reason := o.withKubectl(o.holdReason(s, p)); reason {
-		case p.heldBecause():
-		case "":
-			free := metadataPatch{Labels: changes{heldKey: nil}, Annotations: changes{heldBecauseKey: nil}}
-			steps = append(steps, change("releasing pod "+p.name, pods, p.pod, patch{Metadata: free}))
-		default:
-			held := metadataPatch{Labels: changes{heldKey: new("true")}, Annotations: changes{heldBecauseKey: &reason}}
-			steps = append(steps, change("holding pod "+p.name+": "+reason, pods, p.pod, patch{Metadata: held}))
+		reason := o.withKubectl(o.holdReason(s, p))
+		labels := map[string]string{heldKey: trueIf(reason != ""), brokenKey: trueIf(o.isDispensable(s, p))}
+		annotations := map[string]string{heldBecauseKey: reason, failingSinceKey: o.failingSince(p), volumeGrowsKey: trueIf(s.startedBeforeGrowth(p))}
+		marks := metadataPatch{Labels: diff(p.pod.Labels, labels), Annotations: diff(p.pod.Annotations, annotations)}
+		if len(marks.Labels)+len(marks.Annotations) == 0 {
+			continue
 		}
+		text := "releasing pod " + p.name
+		if reason != "" {
+			text = "holding pod " + p.name + ": " + reason
+		}
+		steps = append(steps, change(text, pods, p.pod, patch{Metadata: marks}))
 	}
 	return steps
+}
+
+func trueIf(condition bool) string {
+	if condition {
+		return "true"
+	}
+	return ""
+}
+
+// diff returns the changes that give current the wanted values. An empty value removes its key.
+func diff(current, wanted map[string]string) changes {
+	differing := changes{}
+	for key, value := range wanted {
+		switch value {
+		case current[key]:
+		case "":
+			differing[key] = nil
+		default:
+			differing[key] = &value
+		}
+	}
+	return differing
 }

@@ -24,12 +24,16 @@ const (
 	claims       resource = "persistentvolumeclaims"
 	configMaps   resource = "configmaps"
 	secrets      resource = "secrets"
+	events       resource = "events"
+	// machines are the Nodes of Kubernetes, which have no namespace.
+	machines resource = "nodes"
 )
 
 // kubernetes is the part of the Kubernetes API that the controller uses, in one namespace.
 type kubernetes interface {
 	get(ctx context.Context, r resource, name string, into runtime.Object) error
 	list(ctx context.Context, r resource, selector string, into runtime.Object) error
+	create(ctx context.Context, r resource, object runtime.Object) error
 	// patch and delete return a conflict if the object has changed since it was read.
 	patch(ctx context.Context, r resource, object metav1.Object, p patch) error
 	delete(ctx context.Context, r resource, object metav1.Object) error
@@ -47,13 +51,16 @@ type patch struct {
 }
 
 type metadataPatch struct {
-	ResourceVersion string  `json:"resourceVersion"`
-	Labels          changes `json:"labels,omitempty"`
-	Annotations     changes `json:"annotations,omitempty"`
+	ResourceVersion string    `json:"resourceVersion,omitempty"`
+	UID             types.UID `json:"uid,omitempty"`
+	Labels          changes   `json:"labels,omitempty"`
+	Annotations     changes   `json:"annotations,omitempty"`
 }
 
 type specPatch struct {
-	Replicas int `json:"replicas"`
+	// Replicas is for a StatefulSet, and Resources for a claim.
+	Replicas  *int                               `json:"replicas,omitempty"`
+	Resources *corev1.VolumeResourceRequirements `json:"resources,omitempty"`
 }
 
 // changes has new values by key. A nil value removes its key.
@@ -85,7 +92,7 @@ func (a apiServer) at(request *rest.Request, r resource) *rest.Request {
 	if r == statefulSets {
 		prefix = "/apis/apps/v1"
 	}
-	return request.AbsPath(prefix).Namespace(a.namespace).Resource(string(r)).MaxRetries(0)
+	return request.AbsPath(prefix).NamespaceIfScoped(a.namespace, r != machines).Resource(string(r)).MaxRetries(0)
 }
 
 func (a apiServer) get(ctx context.Context, r resource, name string, into runtime.Object) error {
@@ -94,6 +101,10 @@ func (a apiServer) get(ctx context.Context, r resource, name string, into runtim
 
 func (a apiServer) list(ctx context.Context, r resource, selector string, into runtime.Object) error {
 	return a.at(a.client.Get(), r).Param("labelSelector", selector).Do(ctx).Into(into)
+}
+
+func (a apiServer) create(ctx context.Context, r resource, object runtime.Object) error {
+	return a.at(a.client.Post(), r).Body(object).Do(ctx).Error()
 }
 
 func (a apiServer) patch(ctx context.Context, r resource, object metav1.Object, p patch) error {

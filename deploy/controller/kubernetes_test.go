@@ -53,10 +53,12 @@ func TestRequestsToAPIServer(t *testing.T) {
 		}
 	}
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "x-0", UID: "u", ResourceVersion: "5"}}
-	check(api.patch(ctx, statefulSets, &s, patch{Metadata: metadataPatch{Annotations: changes{"a": nil}}, Spec: &specPatch{}}),
+	check(api.patch(ctx, statefulSets, &s, patch{Metadata: metadataPatch{Annotations: changes{"a": nil}}, Spec: &specPatch{Replicas: new(0)}}),
 		"PATCH /apis/apps/v1/namespaces/ns/statefulsets/x?",
 		`merge-patch+json {"metadata":{"resourceVersion":"4","annotations":{"a":null}},"spec":{"replicas":0}}`)
 	check(api.list(ctx, claims, "a=b", &corev1.PersistentVolumeClaimList{}), "GET /api/v1/namespaces/ns/persistentvolumeclaims?labelSelector=a%3Db")
+	check(api.get(ctx, machines, "m", &corev1.Node{}), "GET /api/v1/nodes/m?")
+	check(api.create(ctx, events, &corev1.Event{Reason: "Step"}), "POST /api/v1/namespaces/ns/events?", `"kind":"Event"`, `"reason":"Step"`)
 	check(api.delete(ctx, pods, pod), "DELETE /api/v1/namespaces/ns/pods/x-0?", `"apiVersion":"v1","preconditions":{"uid":"u","resourceVersion":"5"}`)
 	check(api.evict(ctx, pod), "POST /api/v1/namespaces/ns/pods/x-0/eviction?", `"kind":"Eviction","apiVersion":"policy/v1"`, `"preconditions":{"uid":"u"}`)
 }

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/metasrv/metasrv/internal/release"
 )
 
 const requiredFlags = "--namespace ns --name x --revision 1 --endpoints 127.0.0.1:1 --members 3 "
@@ -35,6 +37,15 @@ func TestControllerRefusesBadFlags(t *testing.T) {
 	}
 }
 
+func TestVersion(t *testing.T) {
+	for _, arg := range []string{"version", "--version"} {
+		var out strings.Builder
+		if code := run([]string{arg}, &out, io.Discard); code != 0 || out.String() != "metasrv-controller "+release.Describe()+"\n" {
+			t.Errorf("%s exits with %d, and prints %q", arg, code, &out)
+		}
+	}
+}
+
 // An upgrade that changes nothing keeps the controller's pod. helm --wait must then still fail
 // for a lost cluster.
 func TestControllerIsReadyOnlyWhileAllIsAsWanted(t *testing.T) {
@@ -53,7 +64,7 @@ func TestControllerIsReadyOnlyWhileAllIsAsWanted(t *testing.T) {
 		c.dial = func(ctx context.Context) (metasrvClient, error) {
 			w.clusterID = []uint64{8, 7, 8, 8}[len(codes)]
 			response := httptest.NewRecorder()
-			probes(&ready).ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/readyz", nil))
+			c.handler(&ready).ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/readyz", nil))
 			if codes = append(codes, response.Code); len(codes) == 4 {
 				cancel()
 			}

@@ -15,7 +15,7 @@ func (o *snapshot) shrinkMembers() step {
 	switch {
 	case p == nil:
 		return step{}
-	case len(p.members) == 0 && (p.isRetired() || p.isPending() || o.isStuck(p)):
+	case len(p.members) == 0 && (p.isRetired() || p.isPending() || o.isStuck(p) || o.isOutOfService(p)):
 		return s.scale(p.ordinal)
 	case p.claim == nil:
 		return wait("pod " + p.name + " has no claim yet")

@@ -35,25 +35,53 @@ type dialer struct {
 }
 
 func (d dialer) dial(ctx context.Context) (metasrvClient, error) {
-	cfg := client.Config{Endpoints: d.cfg.endpoints, CallTimeout: callTimeout}
-	if d.cfg.clientSecret != "" {
-		var secret corev1.Secret
-		if err := d.kube.get(ctx, secrets, d.cfg.clientSecret, &secret); err != nil {
-			return metasrvClient{}, err
-		}
-		for key, path := range map[string]*string{caCertKey: &cfg.TLS.TrustedCA, corev1.TLSCertKey: &cfg.TLS.Cert, corev1.TLSPrivateKeyKey: &cfg.TLS.Key} {
-			if len(secret.Data[key]) == 0 {
-				return metasrvClient{}, fmt.Errorf("the Secret %s lacks ca.crt, tls.crt or tls.key", secret.Name)
-			}
-			*path = filepath.Join(d.dir, key)
-			if err := os.WriteFile(*path, secret.Data[key], 0o600); err != nil {
-				return metasrvClient{}, err
-			}
-		}
+	if err := d.saveCertificate(ctx); err != nil {
+		return metasrvClient{}, err
 	}
-	c, err := client.New(cfg)
+	c, err := d.newClient(d.cfg.endpoints)
 	if err != nil {
 		return metasrvClient{}, err
 	}
 	return metasrvClient{c.Cluster(), c.Maintenance(), c.Scheduler(), c}, nil
+}
+
+// probe returns an error unless a member responds at addr. It uses the certificate of the last dial.
+func (d dialer) probe(ctx context.Context, addr string) error {
+	c, err := d.newClient([]string{addr})
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	locally := &metasrvpb.RequestHeader{ReadLevel: metasrvpb.ReadLevel_READ_LEVEL_STALE}
+	_, err = c.Cluster().ListMembers(ctx, &metasrvpb.ListMembersRequest{Header: locally})
+	return err
+}
+
+func (d dialer) saveCertificate(ctx context.Context) error {
+	if d.cfg.clientSecret == "" {
+		return nil
+	}
+	var secret corev1.Secret
+	if err := d.kube.get(ctx, secrets, d.cfg.clientSecret, &secret); err != nil {
+		return err
+	}
+	for _, key := range []string{caCertKey, corev1.TLSCertKey, corev1.TLSPrivateKeyKey} {
+		if len(secret.Data[key]) == 0 {
+			return fmt.Errorf("the Secret %s lacks ca.crt, tls.crt or tls.key", secret.Name)
+		}
+		if err := os.WriteFile(filepath.Join(d.dir, key), secret.Data[key], 0o600); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d dialer) newClient(endpoints []string) (*client.Client, error) {
+	cfg := client.Config{Endpoints: endpoints, CallTimeout: callTimeout}
+	if d.cfg.clientSecret != "" {
+		cfg.TLS.TrustedCA = filepath.Join(d.dir, caCertKey)
+		cfg.TLS.Cert = filepath.Join(d.dir, corev1.TLSCertKey)
+		cfg.TLS.Key = filepath.Join(d.dir, corev1.TLSPrivateKeyKey)
+	}
+	return client.New(cfg)
 }

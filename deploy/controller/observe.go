@@ -62,6 +62,9 @@ func (c *controller) readSet(ctx context.Context, name string, s *set) error {
 			p.claim = &claim
 		}
 	}
+	for _, p := range s.active() {
+		p.hasOldVolumeSize = s.needsRestartForVolume(p, c.now())
+	}
 	return nil
 }
 
@@ -135,6 +138,7 @@ func (o *snapshot) attach(c *cluster) {
 			p.nodes = append(p.nodes, n)
 		}
 	}
+	c.onlyAnonymous = slices.ContainsFunc(c.nodes, isLiveAndAnonymous) && !slices.ContainsFunc(o.datanodes.slots, (*slot).isHeard)
 }
 
 // shortHost returns the first label of the host in addr. In a pod's DNS name, it is the pod's name.

@@ -17,14 +17,14 @@ func (o *snapshot) plan(s *set) step {
 	if !s.isObserved() {
 		return wait("Kubernetes has not seen the last change of the StatefulSet yet")
 	}
-	offline := firstOf(o.replaceBroken(s), o.grow(s), o.recreateClaimless(s))
+	offline := firstOf(o.replaceBroken(s), o.replaceOutOfService(s), o.grow(s), o.recreateClaimless(s))
 	switch {
 	case o.cluster == nil:
-		return firstOf(offline, s.dropUnused(), o.awaitMetasrv(s))
+		return firstOf(offline, s.dropUnused(), o.awaitMetasrv(s), o.growVolumes(s))
 	case s == o.members:
-		return firstOf(offline, o.cleanUpMembers(), o.shrinkMembers(), o.roll(s), o.awaitPods(s))
+		return firstOf(offline, o.cleanUpMembers(), o.shrinkMembers(), o.roll(s), o.awaitPods(s), o.growVolumes(s))
 	}
-	return firstOf(offline, o.cleanUpNodes(), o.undrain(), o.shrinkDatanodes(), o.roll(s), o.awaitPods(s), o.planAdvice())
+	return firstOf(offline, o.cleanUpNodes(), o.undrain(), o.shrinkDatanodes(), o.roll(s), o.awaitPods(s), o.growVolumes(s), o.planAdvice())
 }
 
 // grow raises the replicas to the wanted number. It also undoes a scale-in by somebody else.
@@ -50,7 +50,7 @@ func (o *snapshot) grow(s *set) step {
 	if size <= s.replicas() {
 		return step{}
 	}
-	return s.scale(size)
+	return firstOf(o.yieldOnFailure(s.createClaim(size)), s.scale(size))
 }
 
 // leaving returns the last slot if s is too large, and nil otherwise.
@@ -119,7 +119,7 @@ func (o *snapshot) awaitPods(s *set) step {
 
 func (o *snapshot) awaitMetasrv(s *set) step {
 	switch {
-	case slices.ContainsFunc(s.active(), func(p *slot) bool { return !p.exists() || !p.isReady() && p.fault() != "" }):
+	case slices.ContainsFunc(s.active(), func(p *slot) bool { return !p.exists() || !p.isReady() && p.fault() != "" || p.isUnreachable() }):
 		return wait(o.unavailable + ", and " + o.firstProblem(s.active()))
 	case s == o.members && o.status.Data[clusterIDKey] != "" && !slices.ContainsFunc(s.active(), (*slot).isReady):
 		return wait(o.unavailable + ". If no member has data, set the chart's restore.from, with a new restore.id; see: metactl status")

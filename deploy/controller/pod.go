@@ -42,8 +42,7 @@ func (o *snapshot) isStuck(p *slot) bool {
 
 // isBroken reports whether the pod does no work, so that its deletion costs nothing.
 func (o *snapshot) isBroken(p *slot) bool {
-	serves := slices.ContainsFunc(p.members, responds) || slices.ContainsFunc(p.nodes, isLive)
-	return o.isStuck(p) && (p.isPending() || !serves)
+	return o.isStuck(p) && (p.isPending() || !p.isHeard())
 }
 
 // fault returns why a container of the pod doesn't run, or "".
@@ -66,10 +65,12 @@ func (p *slot) fault() string {
 	return ""
 }
 
-// problem says why p has no ready pod, with the next command. It returns "" for a ready pod.
+// problem says why p has no pod that is ready and works, with the next command, or returns "".
 func (o *snapshot) problem(p *slot) string {
 	kubectl := "see: kubectl -n " + o.cfg.namespace
-	switch {
+	switch failing := o.whyFailing(p); {
+	case failing != "":
+		return fmt.Sprintf("pod %s is ready, but %s; %s logs %[1]s", p.name, failing, kubectl)
 	case p.isReady():
 		return ""
 	case p.pod == nil:
@@ -84,19 +85,24 @@ func (o *snapshot) problem(p *slot) string {
 	return fmt.Sprintf("pod %s is not ready; %s logs %[1]s", p.name, kubectl)
 }
 
-// describeStop describes a pod that is being deleted. Only its machine can confirm the stop.
+// ignoresDeletion reports whether the pod should have stopped. Only its machine can confirm that.
+func (o *snapshot) ignoresDeletion(p *slot) bool {
+	return p.pod != nil && p.pod.DeletionTimestamp != nil && o.now.Sub(p.pod.DeletionTimestamp.Time) > unreadyGrace
+}
+
+// describeStop describes a pod that is being deleted.
 func (o *snapshot) describeStop(p *slot) string {
-	if deadline := p.pod.DeletionTimestamp; deadline != nil && o.now.Sub(deadline.Time) > unreadyGrace {
+	if o.ignoresDeletion(p) {
 		return fmt.Sprintf("pod %s doesn't stop. If its machine is off for good, run: kubectl delete node %s", p.name, p.pod.Spec.NodeName)
 	}
 	return "pod " + p.name + " is stopping"
 }
 
-// firstProblem returns the problem of one of the slots, or "". It prefers a pod that doesn't run,
-// because that pod may be why the others are unready.
+// firstProblem returns the problem of one of the slots, or "". It prefers a pod that doesn't run
+// or respond, because that pod may be why the others fail.
 func (o *snapshot) firstProblem(slots []*slot) (first string) {
 	for _, p := range slots {
-		if !p.exists() || o.isStuck(p) && p.fault() != "" {
+		if !p.exists() || o.isStuck(p) && p.fault() != "" || p.isUnreachable() {
 			return o.problem(p)
 		}
 		first = cmp.Or(first, o.problem(p))

@@ -2,8 +2,10 @@ package main
 
 import (
 	"context"
+	"slices"
 	"testing"
 
+	appsv1 "k8s.io/api/apps/v1"
 	"pgregory.net/rapid"
 
 	"github.com/metasrv/metasrv/internal/devtools/seed/property"
@@ -40,6 +42,50 @@ func TestControllerConvergesSafely(t *testing.T) {
 	})
 }
 
+var badRevisions = []string{badImage, missingImage, badProbe, badAddress, hangsSoon, badPort}
+
+// Whatever is wrong with a revision, it reaches at most one pod, and the controller is not ready.
+// A rollback, or a corrected revision, then needs no person. The controller is killed at random.
+func TestBadRevisionStopsAtOnePodAndIsUndone(t *testing.T) {
+	property.Check(t, func(t *rapid.T) {
+		w := newWorld(t)
+		w.cfg.members = rapid.SampledFrom([]int{1, 3, 5}).Draw(t, "members")
+		w.cfg.datanodes = rapid.IntRange(1, 5).Draw(t, "datanodes")
+		w.fixedIDs = rapid.Bool().Draw(t, "fixed ids")
+		w.settle()
+		set := rapid.SampledFrom([]string{memberSet, datanodeSet}).Draw(t, "set")
+		for _, revision := range rapid.SliceOfN(rapid.SampledFrom(badRevisions), 1, 3).Draw(t, "attempts") {
+			w.upgrade(set, revision)
+			for range rapid.IntRange(1, 80).Draw(t, "rounds") {
+				w.writesLeft = rapid.IntRange(-1, 3).Draw(t, "writes until the kill")
+				w.round()
+				w.tick()
+				if reached := w.podsOf(badRevisions...); len(reached) > 1 {
+					t.Fatalf("bad revisions have reached %q; status %q", reached, w.status.Data)
+				}
+			}
+		}
+		w.writesLeft = -1
+		if w.replicas(set) > 1 && w.round() {
+			t.Fatalf("the controller is ready with the status %q", w.status.Data)
+		}
+		w.upgrade(set, rapid.SampledFrom([]string{"v1", "corrected"}).Draw(t, "way out"))
+		w.settle()
+		w.wantSize(memberSet, w.cfg.members)
+		w.wantSize(datanodeSet, w.cfg.datanodes)
+	})
+}
+
+// podsOf returns the pods that have one of the revisions.
+func (w *world) podsOf(revisions ...string) (names []string) {
+	for name, pod := range w.pods {
+		if slices.Contains(revisions, pod.Labels[appsv1.StatefulSetRevisionLabel]) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 func disturb(t *rapid.T, w *world) {
 	set := rapid.SampledFrom([]string{memberSet, datanodeSet}).Draw(t, "set")
 	n := rapid.IntRange(0, 5).Draw(t, "number")
@@ -53,7 +99,7 @@ func disturb(t *rapid.T, w *world) {
 		clear(w.crashing)
 		clear(w.unschedulable)
 	case "upgrade":
-		w.upgrade(set, []string{"v1", "v2", "v3", "v4", badImage, badProbe}[n])
+		w.upgrade(set, rapid.SampledFrom(append([]string{"v1", "v2", "v3", "v4"}, badRevisions...)).Draw(t, "revision"))
 	case "crash":
 		w.crashing[podName(set, n)] = true
 	case "no capacity":

@@ -99,8 +99,14 @@ func (k *realCluster) controller(flags string) *controller {
 	cfg, err := parseFlags(strings.Fields(requiredFlags+flags), io.Discard)
 	must(k.t, err)
 	cfg.endpoints = k.endpoints
-	c := &controller{cfg: cfg, kube: k, now: func() time.Time { return k.now }, log: slog.New(slog.NewTextHandler(k.t.Output(), nil))}
-	c.failures = map[string]failure{}
+	c := newController(cfg, k, dialer{cfg: cfg}, slog.New(slog.NewTextHandler(k.t.Output(), nil)))
+	c.now = func() time.Time { return k.now }
+	c.probe = func(ctx context.Context, addr string) error {
+		if !slices.Contains(k.endpoints, addr) { // the name of a pod, which no DNS has
+			return nil
+		}
+		return dialer{cfg: cfg}.probe(ctx, addr)
+	}
 	c.dial = func(ctx context.Context) (metasrvClient, error) {
 		api, err := dialer{cfg: cfg}.dial(ctx)
 		api.ClusterClient = podNames{api.ClusterClient}
@@ -168,6 +174,11 @@ func TestControllerWithRealCluster(t *testing.T) {
 	k.sync()
 	awaitSilentMember(t, endpoints[0])
 	awaitSilentMember(t, endpoints[1]) // one of the two is a follower
+	stopped, cancelProbe := context.WithTimeout(t.Context(), time.Second)
+	defer cancelProbe()
+	if k.controller("").probe(stopped, endpoints[2]) == nil {
+		t.Error("the probe of a stopped member has passed")
+	}
 	settle("--datanodes 3 --min-in-sync-replicas 1")
 
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)

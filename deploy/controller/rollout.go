@@ -18,8 +18,10 @@ import (
 // reservationTime covers the time from an eviction until metasrv sees the process stop.
 const reservationTime = time.Minute
 
+func (p *slot) revision() string { return p.pod.Labels[appsv1.StatefulSetRevisionLabel] }
+
 func (s *set) isOutdated(p *slot) bool {
-	return p.exists() && p.pod.Labels[appsv1.StatefulSetRevisionLabel] != s.Status.UpdateRevision
+	return p.exists() && (p.revision() != s.Status.UpdateRevision || p.hasOldVolumeSize)
 }
 
 // replaceBroken deletes all outdated pods that are broken. They may need each other to start.
@@ -50,32 +52,61 @@ func (o *snapshot) roll(s *set) step {
 		return step{}
 	}
 	if reason := o.whyNotRestart(s, p); reason != "" {
-		return wait(fmt.Sprintf("%s is not restarted while %s", p.name, reason))
+		return wait(fmt.Sprintf("%s is not restarted while %s%s", p.name, reason, o.rollbackHint(s, p)))
 	}
 	return step{text: "restarting pod " + p.name, do: func(ctx context.Context, api clients) error {
-		if s.replicas() == 1 {
+		switch {
+		case s.replicas() == 1:
 			return api.kube.evict(ctx, p.pod)
+		case p.isReady() && slices.ContainsFunc(s.active(), (*slot).isHeld):
+			// The disruption budget counts each held pod as unavailable, and so refuses all evictions.
+			return reserveAndStop(ctx, api, p, func() error { return api.kube.delete(ctx, pods, p.pod) })
 		}
-		return reserveAndEvict(ctx, api, p)
+		return reserveAndStop(ctx, api, p, func() error { return api.kube.evict(ctx, p.pod) })
 	}}
 }
 
-// nextOutdated returns the pod to restart next, or nil. Stuck pods come first, then the highest
-// ordinals, and the metasrv leader last. Pods that are about to leave are skipped.
+// rollbackHint returns the advice to roll back if a pod has failed since its update, or "".
+func (o *snapshot) rollbackHint(s *set, next *slot) string {
+	for _, p := range s.updatedSince(next) {
+		if o.isStuck(p) || o.isOutOfService(p) || p.nodeProblem() != "" {
+			return ". If the new revision is bad, roll it back with helm rollback"
+		}
+	}
+	return ""
+}
+
+// updatedSince returns the updated pods that are newer than the pod of p. In a rollback, the pods
+// that the bad revision has not reached are older.
+func (s *set) updatedSince(p *slot) []*slot {
+	return slices.DeleteFunc(slices.Clone(s.active()), func(q *slot) bool {
+		return !q.exists() || s.isOutdated(q) || q.pod.CreationTimestamp.Before(&p.pod.CreationTimestamp)
+	})
+}
+
+// nextOutdated returns the pod to restart next, or nil. Pods that are about to leave are skipped.
 func (o *snapshot) nextOutdated(s *set) (next *slot) {
-	var leader *slot
 	for _, p := range s.slots[:min(s.replicas(), s.target())] {
-		switch {
-		case !s.isOutdated(p):
-		case o.isStuck(p):
-			return p
-		case slices.ContainsFunc(p.members, (*metasrvpb.Member).GetLeader):
-			leader = p
-		default:
+		if s.isOutdated(p) && (next == nil || o.restartOrder(p) <= o.restartOrder(next)) {
 			next = p
 		}
 	}
-	return cmp.Or(next, leader)
+	return next
+}
+
+// restartOrder is lower for pods that restart earlier. Among equals, the highest ordinal is first.
+func (o *snapshot) restartOrder(p *slot) int {
+	switch {
+	case o.isStuck(p):
+		return 0
+	case p.nodeProblem() != "":
+		return 1
+	case p.isHeld():
+		return 4
+	case slices.ContainsFunc(p.members, (*metasrvpb.Member).GetLeader):
+		return 3
+	}
+	return 2
 }
 
 func (o *snapshot) whyNotRestart(s *set, p *slot) string {
@@ -83,6 +114,11 @@ func (o *snapshot) whyNotRestart(s *set, p *slot) string {
 	others := slices.DeleteFunc(slices.Clone(s.active()), func(q *slot) bool { return o.isStuck(p) && s.isOutdated(q) && o.isStuck(q) })
 	if problem := o.firstProblem(others); problem != "" {
 		return problem
+	}
+	for _, q := range s.updatedSince(p) {
+		if problem := q.nodeProblem(); problem != "" && p.nodeProblem() == "" {
+			return problem
+		}
 	}
 	if m := o.members; s != m {
 		if problem := o.firstProblem(m.active()); problem != "" {
@@ -100,15 +136,25 @@ func (o *snapshot) whyNotRestart(s *set, p *slot) string {
 		if q != p && o.sinceTransition(q) < minReady {
 			return fmt.Sprintf("pod %s has been ready for less than %s", q.name, minReady)
 		}
-		// The disruption budget counts each held pod as unavailable.
-		if reason := cmp.Or(o.holdReason(s, q), q.heldBecause()); reason != "" && p.isReady() {
+		if reason := o.blockingHold(s, p, q); reason != "" {
 			return fmt.Sprintf("pod %s is held: %s", q.name, reason)
 		}
 	}
 	return ""
 }
 
-func reserveAndEvict(ctx context.Context, api clients, p *slot) error {
+// blockingHold returns the reason of a hold on q that delays the restart of p, or "". A lasting
+// hold on a pod of another revision doesn't, because the revision of p may be its cause.
+func (o *snapshot) blockingHold(s *set, p, q *slot) string {
+	reason := o.holdReason(s, q)
+	lasts := reason != "" && q.isHeld()
+	if !p.isReady() || lasts && q.isRegistered() && q.revision() != p.revision() {
+		return ""
+	}
+	return cmp.Or(reason, q.heldBecause())
+}
+
+func reserveAndStop(ctx context.Context, api clients, p *slot, stop func() error) error {
 	nodes, members := p.ids()
 	reserved, err := api.metasrv.ReserveStop(ctx, &metasrvpb.ReserveStopRequest{
 		NodeIds: nodes, MemberIds: members, Holder: program, DurationMs: uint64(reservationTime.Milliseconds()),
@@ -119,7 +165,7 @@ func reserveAndEvict(ctx context.Context, api clients, p *slot) error {
 	if !reserved.GetVerdict().GetOk() {
 		return errors.New(refusal(reserved.GetVerdict()))
 	}
-	err = api.kube.evict(ctx, p.pod)
+	err = stop()
 	if apierrors.IsTooManyRequests(err) { // a disruption budget has refused, so the pod stays
 		_, releaseErr := api.metasrv.ReleaseStop(ctx, &metasrvpb.ReleaseStopRequest{NodeIds: nodes, MemberIds: members, Holder: program})
 		return errors.Join(err, releaseErr)

@@ -14,15 +14,22 @@ import (
 
 // The labels and annotations in which the controller keeps its state. See DESIGN.md.
 const (
-	revisionKey    = "metasrv.io/revision"
-	replicasKey    = "metasrv.io/replicas"
-	advisedKey     = "metasrv.io/advised-replicas"
-	drainKeyPrefix = "metasrv.io/drained-node-"
-	retiredKey     = "metasrv.io/retired"
-	replacedKey    = "metasrv.io/replaced"
-	heldKey        = "metasrv.io/held"
-	heldBecauseKey = "metasrv.io/held-because"
+	revisionKey     = "metasrv.io/revision"
+	replicasKey     = "metasrv.io/replicas"
+	advisedKey      = "metasrv.io/advised-replicas"
+	drainKeyPrefix  = "metasrv.io/drained-node-"
+	retiredKey      = "metasrv.io/retired"
+	replacedKey     = "metasrv.io/replaced"
+	heldKey         = "metasrv.io/held"
+	heldBecauseKey  = "metasrv.io/held-because"
+	failingSinceKey = "metasrv.io/failing-since"
+	brokenKey       = "metasrv.io/broken"
+	volumeGrowsKey  = "metasrv.io/volume-grows"
+	volumeSizeKey   = "metasrv.io/volume-size"
 )
+
+// memberPort is the gRPC port of the members' pods.
+const memberPort = "3002"
 
 // The keys of the status ConfigMap.
 const (
@@ -69,6 +76,8 @@ type cluster struct {
 	// quarantined and procedures are read only while a datanode is removed or replaced.
 	quarantined bool
 	procedures  []*metasrvpb.Procedure
+	// onlyAnonymous is set if datanodes work, but none can be assigned to its pod.
+	onlyAnonymous bool
 }
 
 // set is a StatefulSet with its pods and claims.
@@ -92,6 +101,10 @@ type slot struct {
 	nodes   []*metasrvpb.Node
 	// verdict is nil if this round has not asked whether the pod may stop.
 	verdict *metasrvpb.StopVerdict
+	// unreachableAt is the gRPC address of a ready member that has not responded, or "".
+	unreachableAt string
+	// hasOldVolumeSize is set if the pod must restart to use its grown volume.
+	hasOldVolumeSize bool
 }
 
 func (s *set) replicas() int { return int(*s.Spec.Replicas) }

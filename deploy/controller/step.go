@@ -25,14 +25,17 @@ type clients struct {
 	metasrv metasrvClient
 }
 
-func wait(reason string) step { return step{text: "waiting: " + reason} }
+// waitPrefix begins each status that is no action.
+const waitPrefix = "waiting: "
+
+func wait(reason string) step { return step{text: waitPrefix + reason} }
 
 // firstOf returns the first action, or else the first reason to wait. So waiting for one thing
 // never keeps the controller from another.
 func firstOf(steps ...step) (first step) {
 	for _, s := range steps {
 		if s.do != nil {
-			s.optional = s.optional && first.text == ""
+			s.optional = s.optional && (first.text == "" || first.optional)
 			return s
 		}
 		if first.text == "" {
@@ -67,7 +70,7 @@ func annotate(text string, r resource, object metav1.Object, annotations changes
 func (s *set) scale(replicas int) step {
 	return change(fmt.Sprintf("scaling from %d to %d pods", s.replicas(), replicas), statefulSets, s, patch{
 		Metadata: metadataPatch{Annotations: changes{replicasKey: new(strconv.Itoa(replicas))}},
-		Spec:     &specPatch{Replicas: replicas},
+		Spec:     &specPatch{Replicas: &replicas},
 	})
 }
 

@@ -2,7 +2,9 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -23,14 +25,26 @@ type failer interface {
 	Fatalf(format string, args ...any)
 }
 
-// Pods of these revisions crash, or work without getting ready.
-const badImage, badProbe = "bad-image", "bad-probe"
+// The pods of these revisions fail.
+const (
+	// badImage crashes, and missingImage stays pending.
+	badImage, missingImage = "bad-image", "missing-image"
+	// badProbe works without getting ready.
+	badProbe = "bad-probe"
+	// badAddress gets ready, but metasrv never hears from it.
+	badAddress = "bad-address"
+	// hangsSoon works for a moment, and then stays ready without working.
+	hangsSoon = "hangs-soon"
+	// badPort gets ready and is heard. A member then serves no gRPC, and a datanode has a problem.
+	badPort = "bad-port"
+)
 
 // world runs the pods of a fakeKubernetes against a fakeMetasrv, and checks the invariants.
 type world struct {
 	*fakeKubernetes
 	*fakeMetasrv
-	cfg config
+	cfg     config
+	metrics *metrics
 	// crashing and unschedulable have names of pods.
 	crashing, unschedulable map[string]bool
 	fixedIDs                bool
@@ -49,10 +63,10 @@ func newWorld(t failer) *world {
 		fakeKubernetes: k,
 		fakeMetasrv: &fakeMetasrv{
 			t: t, kube: k, clusterID: 7, members: map[string]*metasrvpb.Member{}, nodes: map[string]*metasrvpb.Node{},
-			reserved: map[string]time.Time{}, removing: map[uint64]bool{},
+			reserved: map[string]time.Time{}, removing: map[uint64]bool{}, deaf: map[string]bool{},
 		},
 		cfg:      config{namespace: "ns", name: memberSet, revision: "1", members: 3, datanodes: 3, hasDatanodes: true},
-		crashing: map[string]bool{}, unschedulable: map[string]bool{}, joined: map[types.UID]bool{},
+		crashing: map[string]bool{}, unschedulable: map[string]bool{}, joined: map[types.UID]bool{}, metrics: newMetrics(),
 	}
 	k.beforeLoss = w.checkLoss
 	return w
@@ -67,8 +81,10 @@ func installed(t failer) *world {
 
 // controller returns a new process each time.
 func (w *world) controller() *controller {
-	now := func() time.Time { return w.now }
-	return &controller{cfg: w.cfg, kube: w.kube, dial: w.dial, now: now, log: slog.New(slog.DiscardHandler), failures: map[string]failure{}}
+	return &controller{
+		cfg: w.cfg, kube: w.kube, dial: w.dial, probe: w.probe, now: func() time.Time { return w.now },
+		log: slog.New(slog.DiscardHandler), metrics: w.metrics, failures: map[string]failure{}, progress: map[string]*progress{},
+	}
 }
 
 func (w *world) round() bool {
@@ -87,10 +103,19 @@ func (w *world) until(condition func() bool) {
 	w.t.Helper()
 	for i := 0; !condition(); i++ {
 		if i == 300 {
-			w.t.Fatalf("stuck with the status %q", w.status.Data)
+			w.t.Fatalf("stuck with the status %q; the pods are:%s", w.status.Data, w.describePods())
 		}
 		w.run(1)
 	}
+}
+
+func (w *world) describePods() string {
+	var text strings.Builder
+	for _, name := range slices.Sorted(maps.Keys(w.pods)) {
+		pod := w.pods[name]
+		fmt.Fprintf(&text, "\n%s: age %s, ready %t, labels %v, member %v", name, w.now.Sub(pod.CreationTimestamp.Time), w.isReady(name), pod.Labels, w.members[name])
+	}
+	return text.String()
 }
 
 func (w *world) settle() {
@@ -124,11 +149,15 @@ func (w *world) tick() {
 	}
 	for _, n := range w.nodes {
 		n.State = down
+		if n.Problem == unreachedByPeers {
+			n.Problem = ""
+		}
 	}
+	clear(w.deaf)
 	w.reconcile(func(set string, ordinal int, pod *corev1.Pod) {
 		name, revision := pod.Name, pod.Labels[appsv1.StatefulSetRevisionLabel]
 		if pod.Status.Phase == corev1.PodPending {
-			if delete(w.reserved, name); w.unschedulable[name] {
+			if delete(w.reserved, name); w.unschedulable[name] || revision == missingImage {
 				return
 			}
 		}
@@ -137,6 +166,8 @@ func (w *world) tick() {
 		switch {
 		case w.crashing[name] || revision == badImage || removed || w.claims[name].UID == w.damaged:
 			w.setCrashing(pod)
+		case revision == badAddress, revision == hangsSoon && w.now.Sub(pod.CreationTimestamp.Time) > 10*time.Second:
+			w.setRunning(pod, hadLeader || set == datanodeSet)
 		case !registered && !hadLeader && len(w.members) > 0:
 			w.setRunning(pod, false)
 		default:
@@ -149,7 +180,9 @@ func (w *world) tick() {
 func (w *world) serve(set string, ordinal int) {
 	name := podName(set, ordinal)
 	w.joined[w.claims[name].UID] = true
+	hasBadPort := w.pods[name].Labels[appsv1.StatefulSetRevisionLabel] == badPort
 	if set == memberSet {
+		w.deaf[name] = hasBadPort
 		w.members[name] = &metasrvpb.Member{Id: name, RaftAddr: name + ".x-members.ns.svc:3003", Voter: true, Leader: ordinal == 1}
 		return
 	}
@@ -163,6 +196,9 @@ func (w *world) serve(set string, ordinal int) {
 		w.nodes[name] = &metasrvpb.Node{Peer: &metasrvpb.Peer{Id: uint64(id)}, Info: info, Stat: &metasrvpb.NodeStat{}}
 	}
 	w.nodes[name].State = live
+	if hasBadPort {
+		w.nodes[name].Problem = unreachedByPeers
+	}
 }
 
 // checkLoss has the invariants.
@@ -176,7 +212,10 @@ func (w *world) checkLoss(how, pod string) {
 	case "delete " + string(claims):
 		safe = member == nil && node == nil && (w.pods[pod] == nil || w.joined[w.claims[pod].UID])
 	case "delete " + string(pods):
-		safe = !w.isReady(pod) || member == nil && node == nil
+		heard := member != nil && responds(member) || node != nil && isLive(node)
+		// Of one or two members, none can restart without a pause.
+		keepsQuorum := w.respondingWithout(pod) >= min(len(w.members)/2+1, len(w.members)-1) || !w.hasLeader()
+		safe = !w.isReady(pod) || !heard || w.now.Before(w.reserved[pod]) || (w.deaf[pod] || w.leaderHidden) && keepsQuorum
 	case "evict":
 		set := w.pods[pod].Labels["set"]
 		safe = w.replicas(set) == 1 || w.now.Before(w.reserved[pod])
@@ -185,7 +224,7 @@ func (w *world) checkLoss(how, pod string) {
 		}
 	}
 	if !safe {
-		w.t.Fatalf("%s %s is unsafe: member %v, node %v", how, pod, member, node)
+		w.t.Fatalf("%s %s is unsafe: member %v, node %v; the pods are:%s", how, pod, member, node, w.describePods())
 	}
 }
 

@@ -364,3 +364,29 @@ groups:
           summary: A member can't write its audited calls.
           description: Audited calls of {{ $labels.instance }} don't reach the {{ $labels.to }}. The member keeps the last 10,000 in memory.
           runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvauditnotwritten
+
+      # The controller of the Helm chart. Its instance is the name of the release.
+      - alert: MetasrvRolloutWaits
+        expr: |
+          metasrv_controller_waiting_seconds > 900
+          and ignoring (state) metasrv_controller_pods{state="outdated"} > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: A rollout has stopped.
+          description: The rollout of the {{ $labels.set }} of {{ $labels.instance }} has waited for {{ $value | humanizeDuration }}.
+          runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvrolloutwaits
+
+      # A controller whose pod can't start has no target, so it is remembered for a day.
+      - alert: MetasrvControllerDown
+        expr: |
+          group by (cluster, namespace, instance) (last_over_time(metasrv_controller_build_info[1d]))
+          unless group by (cluster, namespace, instance) (time() - metasrv_controller_last_round_timestamp_seconds < 600)
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: The controller does no work.
+          description: The controller of {{ $labels.instance }} completes no rounds, so nothing restarts, scales or releases its pods.
+          runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvcontrollerdown

@@ -562,3 +562,40 @@ tests:
               summary: The credentials of callers expire soon.
               description: "A token on which callers of metasrv depend expires soon, or has expired. metactl status names it."
               runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvcallercredentialexpires
+
+  - name: a rollout that waits has an alert, but a long drain has none
+    interval: 1m
+    input_series:
+      - {series: 'metasrv_controller_waiting_seconds{job="chart-controller", instance="db", set="datanodes"}', values: '0+60x30 0x9'}
+      - {series: 'metasrv_controller_pods{job="chart-controller", instance="db", set="datanodes", state="outdated"}', values: '2x30 0x9'}
+      - {series: 'metasrv_controller_waiting_seconds{job="chart-controller", instance="drains", set="datanodes"}', values: '0+60x40'}
+      - {series: 'metasrv_controller_pods{job="chart-controller", instance="drains", set="datanodes", state="outdated"}', values: '0x40'}
+    alert_rule_test:
+      - {alertname: MetasrvRolloutWaits, eval_time: 15m, exp_alerts: []}
+      - alertname: MetasrvRolloutWaits
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: chart-controller, instance: db, set: datanodes}
+            exp_annotations:
+              summary: A rollout has stopped.
+              description: "The rollout of the datanodes of db has waited for 20m 0s."
+              runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvrolloutwaits
+      - {alertname: MetasrvRolloutWaits, eval_time: 33m, exp_alerts: []}
+
+  - name: a controller that is gone has an alert
+    interval: 1m
+    input_series:
+      - {series: 'metasrv_controller_build_info{job="chart-controller", instance="db"}', values: '1x10 stale'}
+      - {series: 'metasrv_controller_last_round_timestamp_seconds{job="chart-controller", instance="db"}', values: '0+60x10 stale'}
+      - {series: 'metasrv_controller_build_info{job="chart-controller", instance="works"}', values: '1x40'}
+      - {series: 'metasrv_controller_last_round_timestamp_seconds{job="chart-controller", instance="works"}', values: '0+60x40'}
+    alert_rule_test:
+      - {alertname: MetasrvControllerDown, eval_time: 20m, exp_alerts: []}
+      - alertname: MetasrvControllerDown
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: db}
+            exp_annotations:
+              summary: The controller does no work.
+              description: "The controller of db completes no rounds, so nothing restarts, scales or releases its pods."
+              runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvcontrollerdown
