@@ -537,8 +537,19 @@ kubernetes-e2e: ## Test the chart and the controller under writes, in new namesp
 	$(if $(LOAD_IMAGE),,export CGO_ENABLED=0)
 	$(MAKE) build controller
 	$(GO) build -C tools/kubernetes -o $(BIN)/ ./e2e/writer
-	$(or $(LOAD_IMAGE),tools/kubernetes/e2e/load-into-kind $(CONTEXT:kind-%=%)) $(E2E_IMAGE) $(BIN)/{metasrv,metactl,metasrv-controller,tsdb,writer}
-	$(GO) test -C tools/kubernetes/e2e -v -count=1 -timeout 2h -parallel 3 -context '$(CONTEXT)' -image $(E2E_IMAGE) -wrapper '$(WRAPPER)' $(TESTFLAGS)
+	$(GO) build -o $(BIN)/ ./examples/kv
+	load='$(or $(LOAD_IMAGE),tools/kubernetes/e2e/load-into-kind $(CONTEXT:kind-%=%))'
+	$$load $(E2E_IMAGE) $(BIN)/{metasrv,metactl,metasrv-controller,tsdb,kv,writer}
+	commit=$(call commits,latest)
+	released=$(BIN)/released/$$commit/kubernetes
+	if tools/released available $$commit; then
+		GO='$(GO)' tools/released build $$commit $$released cmd/metasrv cmd/metactl deploy/controller examples/tsdb/cmd/tsdb
+		mv $$released/controller $$released/metasrv-controller
+		tools/released unpack $$commit:deploy/helm/metasrv $$released/chart
+		$$load $(E2E_IMAGE)-released $$released/{metasrv,metactl,metasrv-controller,tsdb}
+		upgrade="-released-chart $$released/chart -released-image $(E2E_IMAGE)-released"
+	fi
+	$(GO) test -C tools/kubernetes/e2e -v -count=1 -timeout 2h -parallel 3 -context '$(CONTEXT)' -image $(E2E_IMAGE) -wrapper '$(WRAPPER)' $${upgrade:-} $(TESTFLAGS)
 
 ##@ Compare with earlier releases
 

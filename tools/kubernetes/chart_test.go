@@ -69,6 +69,10 @@ func TestChartRefusesWrongValues(t *testing.T) {
 		"tls.enabled=true,tls.issuer=cert-manager":               "tls.issuerRef.name",
 		"tableBackup.enabled=true":                               "tableBackup.location",
 		"tableBackup.enabled=true,tableBackup.location=/rows":    "tableBackup.existingClaim",
+		"cluster.stateQuota=1\\,5GiB":                            "stateQuota",
+		"cluster.dropRetention=a week":                           "dropRetention",
+		"backup.interval=0s":                                     "interval",
+		"members.storage.size=10m":                               "size",
 		"backup.to=bucket":                                       "backup",
 		"restore.clusterID=4830896148323016013":                  "clusterID",
 		"fullnameOverride=" + strings.Repeat("x", 43):            "42 characters",
@@ -87,13 +91,13 @@ func TestChartSetsOnlyKnownFlags(t *testing.T) {
 	}
 	help := string(must(exec.CommandContext(t.Context(), filepath.Join(os.Getenv("BIN"), "metasrv"), "server", "--help").Output())(t))
 	for _, values := range []string{"", allOptions} {
-		settings := decode[corev1.ConfigMap](t, render(t, "--set", values, "--values", file), "ConfigMap/metasrv-members").Data
+		settings := variables(podOf(t, render(t, "--set", values, "--values", file), "metasrv"))
 		if got := settings["METASRV_LOG_ENTRIES"]; got != "2000000" {
 			t.Errorf("a large number has become %q", got)
 		}
 		for variable := range settings {
 			flag := strings.ToLower(strings.NewReplacer("METASRV_", "--", "_", "-").Replace(variable))
-			if !strings.Contains(help, flag+" ") {
+			if strings.HasPrefix(variable, "METASRV_") && !strings.Contains(help, flag+" ") {
 				t.Errorf("metasrv server has no flag %s", flag)
 			}
 		}
@@ -105,6 +109,7 @@ func TestChartRestartsPodsOnlyForTheirSettings(t *testing.T) {
 	for values, restarted := range map[string]string{
 		"members.replicas=5,datanodes.replicas=5,cluster.stateQuota=1GiB": "",
 		"tableBackup.enabled=false":                                       "",
+		"members.storage.size=1TiB,members.storage.initialSize=10Gi":      "",
 		"members.replicas=1":                                              "",
 		"members.settings.log-level=debug":                                "metasrv",
 		"restore.id=2":                                                    "metasrv",

@@ -1,4 +1,5 @@
-# docs/kubernetes.md explains how to use these values.
+# docs/kubernetes.md explains how to use these values. Durations and sizes take the spellings of
+# metactl, such as 7d, "2 hours" or 1.5GiB.
 
 # The prefix of all names. By default, it is the name of the release, with "-metasrv" unless the
 # name contains that word.
@@ -6,12 +7,27 @@ fullnameOverride: ""
 clusterDomain: cluster.local
 
 # The image of the members and the controller, from "make image". The default tag is the chart's
-# appVersion.
+# appVersion. Put tags such as "1.0" in quotes.
 image:
   repository: metasrv
   tag: ""
 imagePullPolicy: IfNotPresent
 imagePullSecrets: []
+
+# Labels for all objects and pods.
+commonLabels: {}
+
+# Whether the controller copies the label topology.kubernetes.io/zone from machines to their pods.
+# Kubernetes does that itself from 1.35 on. It needs a ClusterRole that reads Nodes.
+copyZones: false
+
+# "strict" blocks evictions whenever metasrv says that a pod must not stop, by a budget with
+# maxUnavailable 0. "simple" only keeps evictions to one pod at a time, and suits AKS.
+disruptionBudgets: strict
+
+# "emptyDir" gives each pod a writable /tmp, so that "kubectl drain" needs --delete-emptydir-data.
+# With "none", TMPDIR is /dev/shm, which usually holds 64 MiB.
+tmpVolume: emptyDir
 
 # For all pods. On OpenShift, set runAsUser, runAsGroup and fsGroup to null.
 podSecurityContext:
@@ -29,18 +45,18 @@ securityContext:
 # Settings of the whole cluster. The controller undoes changes by "metactl config set", unless the
 # value here is empty or 0.
 cluster:
-  # A quarter of the members' memory limit, in MiB or GiB.
+  # A quarter of the members' memory limit, or none.
   stateQuota: 512MiB
-  # How long a dropped table can be brought back, in hours or minutes.
+  # How long a dropped table can be brought back.
   dropRetention: 24h
   # 2 is recommended for production. It needs three datanodes, and tables with three replicas.
   # 1 undoes it.
   minInSyncReplicas: 0
 
 # members, datanodes, frontends, controller and tableBackup also take these values of a pod:
-# affinity, env, envFrom, nodeSelector, podAnnotations, podLabels, priorityClassName, tolerations,
-# topologySpreadConstraints, volumeMounts and volumes. serviceAccountAnnotations can give them a
-# role of the cloud.
+# affinity, env, envFrom, initContainers, nodeSelector, podAnnotations, podLabels, priorityClassName,
+# tolerations, topologySpreadConstraints, volumeMounts and volumes. serviceAccountAnnotations can
+# give them a role of the cloud.
 members:
   # 1, 3, 5 or 7.
   replicas: 3
@@ -57,6 +73,11 @@ members:
   # How long a pod must be ready before a rollout goes on. It must cover the DNS cache.
   minReadySeconds: 30
   terminationGracePeriodSeconds: 60
+  # For the Service of clients, and for the Service that names the pods.
+  serviceAnnotations: {}
+  headlessServiceAnnotations: {}
+  # The size can grow. Where the chart can't read the cluster, as in Argo CD, then also set
+  # initialSize to the size of the first install.
   storage: {size: 10Gi, className: ""}
   resources:
     requests: {cpu: 200m, memory: 512Mi}
@@ -74,7 +95,7 @@ datanodes:
   # These replace the kit's probes. A datanode must be ready only when it has caught up.
   livenessProbe: {}
   readinessProbe: {}
-  # Labels of the datanodes in metasrv, for placement rules.
+  # Labels of the datanodes in metasrv, for placement rules. The chart adds host, ordinal and zone.
   labels: {}
   replicas: 3
   # With autoscaling, the number of datanodes follows the capacity advice, and "replicas" is only
@@ -84,6 +105,7 @@ datanodes:
   minReadySeconds: 30
   # A datanode needs up to 30 s to stop, plus 10 ms for each replica.
   terminationGracePeriodSeconds: 120
+  headlessServiceAnnotations: {}
   storage: {size: 10Gi, className: ""}
   resources:
     requests: {cpu: 100m, memory: 256Mi}
@@ -97,11 +119,16 @@ frontends:
   args: []
   # The ports of the pods and of their Service by name, such as {http: 4000}.
   ports: {}
+  # Their protocols for a service mesh or a gateway, such as {http: https}. With tls.enabled, the
+  # default is tcp.
+  appProtocols: {}
   serviceType: ClusterIP
+  serviceAnnotations: {}
   # Further host names for the certificate of the frontends.
   hosts: []
   livenessProbe: {}
   readinessProbe: {}
+  # A HorizontalPodAutoscaler wins over this number. null leaves the number to it from the start.
   replicas: 2
   antiAffinity: preferred
   terminationGracePeriodSeconds: 60
@@ -180,7 +207,7 @@ restore:
   # The cluster to expect in a new release. Later, the controller records the id. Use --set-string.
   clusterID: ""
 
-# A PodMonitor and the alert rules, for the Prometheus operator.
+# PodMonitors and the alert rules, for the Prometheus operator.
 monitoring:
   enabled: false
   # The rules cover all clusters, so one release with them is enough.

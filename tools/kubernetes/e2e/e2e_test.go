@@ -1,17 +1,22 @@
 package e2e_test
 
 import (
+	"cmp"
 	"strings"
 	"testing"
 )
 
+// TestDefaults begins with the latest release, if the flags name it.
 func TestDefaults(t *testing.T) {
 	r := newRelease(t)
+	r.chart = cmp.Or(*releasedChart, r.chart)
+	r.image = cmp.Or(*releasedImage, r.image)
 	r.install(t, "")
 	r.play(t,
+		scenario{name: "upgrade from the latest release", run: upgradeFromRelease},
 		scenario{name: "console", run: openConsole},
 		scenario{name: "harmful upgrades", run: tryHarmfulUpgrades},
-		scenario{name: "rollout", run: rollOut},
+		scenario{name: "autoscaler of the frontends", run: upgradeBesideAutoscaler},
 		scenario{name: "broken pods", run: rollOutBesideBrokenPods},
 		scenario{name: "lost volume of a member", run: loseOneVolume("metasrv-0"), disruptive: true},
 		scenario{name: "lost volume of a datanode", run: loseOneVolume("metasrv-datanodes-1"), disruptive: true},
@@ -37,9 +42,15 @@ func TestWithTLS(t *testing.T) {
 
 func TestController(t *testing.T) {
 	r := newRelease(t)
-	r.install(t, "members.settings.load-window=10s,members.minReadySeconds=5,datanodes.minReadySeconds=5")
+	r.install(t, "members.settings.load-window=10s,members.minReadySeconds=5,datanodes.minReadySeconds=5,"+
+		"members.storage.size=1Gi,datanodes.storage.size=1Gi")
 	r.play(t,
 		scenario{name: "bad image", run: rollOutBadImage},
+		scenario{name: "datanode that is ready but down", run: rollOutWrongAddress},
+		scenario{name: "member without its port", run: rollOutWrongPort},
+		scenario{name: "bad setting and a restart", run: restartBesideBadSetting, disruptive: true},
+		scenario{name: "role of the controller", run: checkControllerRole},
+		scenario{name: "growing volumes", run: growVolumes},
 		scenario{name: "advice", run: scaleByAdvice},
 		scenario{name: "killed in each step", run: killControllerInEachStep},
 	)
@@ -59,10 +70,11 @@ func openConsole(t *testing.T, r *release) {
 // Each upgrade is only a dry run, in case that it is not refused.
 func tryHarmfulUpgrades(t *testing.T, r *release) {
 	for values, want := range map[string]string{
-		"fullnameOverride=other":    "by an empty one",
-		"example.enabled=false":     "stop all datanodes",
-		"tls.enabled=true":          "tls.enabled differs",
-		"members.storage.size=20Gi": "edit its claim",
+		"fullnameOverride=other":          "by an empty one",
+		"example.enabled=false":           "stop all datanodes",
+		"tls.enabled=true":                "tls.enabled differs",
+		"members.storage.size=5Gi":        "can't shrink",
+		"members.storage.className=other": "must stay",
 	} {
 		if err := r.tryHelm("upgrade", "--reuse-values", "--dry-run=server", "--set", values); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: want an error with %q, got %v", values, want, err)

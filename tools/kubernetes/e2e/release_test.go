@@ -13,14 +13,16 @@ import (
 )
 
 var (
-	kubeContext = flag.String("context", "", "context of the kubeconfig; the current one is never used")
-	image       = flag.String("image", "", "NAME:TAG of an image with metasrv, metactl, metasrv-controller, tsdb and writer")
-	wrapper     = flag.String("wrapper", "", "command that runs kubectl and helm")
-	keep        = flag.Bool("keep", false, "keep the namespace of a failed test")
+	kubeContext   = flag.String("context", "", "context of the kubeconfig; the current one is never used")
+	image         = flag.String("image", "", "NAME:TAG of an image with metasrv, metactl, metasrv-controller, tsdb, kv and writer")
+	releasedChart = flag.String("released-chart", "", "folder with the chart of the latest release")
+	releasedImage = flag.String("released-image", "", "NAME:TAG of an image with the programs of that release")
+	wrapper       = flag.String("wrapper", "", "command that runs kubectl and helm")
+	keep          = flag.Bool("keep", false, "keep the namespace of a failed test")
 )
 
 const (
-	chart = "../../../deploy/helm/metasrv"
+	currentChart = "../../../deploy/helm/metasrv"
 	// timeout limits each wait for the cluster.
 	timeout = 12 * time.Minute
 )
@@ -29,6 +31,8 @@ const (
 type release struct {
 	namespace string
 	tls       bool
+	// chart and image are what the next install or upgrade uses.
+	chart, image string
 }
 
 // newRelease creates a namespace with restricted Pod Security, which ends with the test.
@@ -38,7 +42,7 @@ func newRelease(t *testing.T) *release {
 		t.Skip("no cluster is named: make kubernetes-e2e CONTEXT=NAME")
 	}
 	t.Parallel()
-	r := &release{namespace: "metasrv-e2e-" + strings.ToLower(rand.Text()[:6])}
+	r := &release{namespace: "metasrv-e2e-" + strings.ToLower(rand.Text()[:6]), chart: currentChart, image: *image}
 	t.Log("namespace", r.namespace)
 	r.kubectl(t, "create", "namespace", r.namespace)
 	t.Cleanup(func() {
@@ -108,7 +112,10 @@ func (r *release) metactl(t *testing.T, args ...string) string {
 }
 
 func (r *release) tryHelm(command string, args ...string) error {
-	common := []string{"helm", command, "metasrv", chart, "--kube-context", *kubeContext, "--namespace", r.namespace, "--timeout", timeout.String()}
+	common := []string{"helm", command, "metasrv", "--kube-context", *kubeContext, "--namespace", r.namespace, "--timeout", timeout.String()}
+	if command != "rollback" {
+		common = append(common, r.chart)
+	}
 	_, err := run("", slices.Concat(common, args))
 	return err
 }
@@ -120,12 +127,21 @@ func (r *release) helm(t *testing.T, command string, args ...string) {
 	}
 }
 
+// imageValues returns the values that set each of the named images to the release's image.
+func (r *release) imageValues(names ...string) string {
+	repository, tag, _ := strings.CutLast(r.image, ":")
+	var values []string
+	for _, name := range names {
+		values = append(values, name+".repository="+repository, name+".tag="+tag)
+	}
+	return strings.Join(values, ",")
+}
+
 // install installs the example database, and starts the writer.
 func (r *release) install(t *testing.T, values string) {
 	t.Helper()
 	start := time.Now()
-	colon := strings.LastIndex(*image, ":")
-	images := fmt.Sprintf("image.repository=%[1]s,image.tag=%[2]s,example.image.repository=%[1]s,example.image.tag=%[2]s", (*image)[:colon], (*image)[colon+1:])
+	images := r.imageValues("image", "example.image")
 	r.helm(t, "install", "--wait", "--values", "testdata/values.yaml", "--set-string", images, "--set", fmt.Sprint("tls.enabled=", r.tls), "--set", values)
 	t.Logf("installed in %s", time.Since(start).Round(time.Second))
 	r.wantSize(t, 3, 3)
@@ -141,6 +157,14 @@ func (r *release) upgrade(t *testing.T, values string) {
 func (r *release) beginUpgrade(t *testing.T, values string) {
 	t.Helper()
 	r.helm(t, "upgrade", "--reuse-values", "--set", values)
+}
+
+// rollBack returns to the previous values, and waits until the cluster matches them.
+func (r *release) rollBack(t *testing.T) {
+	t.Helper()
+	start := time.Now()
+	r.helm(t, "rollback", "--wait")
+	t.Logf("rolled back in %s", time.Since(start).Round(time.Second))
 }
 
 func (r *release) logState(t *testing.T) {

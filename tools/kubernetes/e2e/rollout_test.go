@@ -60,15 +60,3 @@ func rollOutBesideBrokenPods(t *testing.T, r *release) {
 		eventually(t, func() error { return r.checkReplaced(t, old) })
 	}
 }
-
-// rollOutBadImage checks that a bad image breaks one pod only, and that a good image repairs it.
-func rollOutBadImage(t *testing.T, r *release) {
-	working := []string{"pods", "metasrv-datanodes-0", "metasrv-datanodes-1"}
-	old := r.uids(t, working...)
-	r.beginUpgrade(t, "datanodes.image.repository="+missingImage)
-	t.Log(r.awaitOutput(t, "ImagePull", "get", "configmap", "metasrv-status", "-o", "jsonpath={.data.datanodes}"))
-	r.upgrade(t, "datanodes.image.repository=")
-	if !slices.Equal(r.uids(t, working...), old) {
-		t.Error("the bad image has reached a second pod")
-	}
-}

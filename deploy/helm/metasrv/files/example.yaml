@@ -13,6 +13,7 @@ frontends:
   command: [tsdb, frontend, --node-id=auto, "--http-listen=0.0.0.0:4000", "--mysql-listen=0.0.0.0:4002", --shutdown-delay=5s,
     "--advertise=[$(POD_IP)]:4002", {{ $security }}{{ if .Values.tls.enabled }}, --trusted-ca-file=/etc/metasrv-tls/ca.crt{{ end }}]
   ports: {http: 4000, mysql: 4002}
+  appProtocols: {http: {{ ternary "https" "http" .Values.tls.enabled }}, mysql: tcp}
   readinessProbe:
     httpGet: {path: /health, port: http, scheme: {{ ternary "HTTPS" "HTTP" .Values.tls.enabled }}}
     periodSeconds: 2

@@ -13,11 +13,47 @@
 {{- toJson (dict "app.kubernetes.io/name" "metasrv" "app.kubernetes.io/instance" (first .).Release.Name "app.kubernetes.io/component" (last .)) }}
 {{- end }}
 
+{{/* The labels of a component's objects and pods. It takes the root and the component's name. */}}
+{{- define "metasrv.labels" -}}
+{{- merge (include "metasrv.selector" . | fromJson) ((first .).Values.commonLabels | default dict) | toJson }}
+{{- end }}
+
 {{/* The metadata of an object. It takes the root, the suffix of the name, and the component. */}}
 {{- define "metasrv.metadata" -}}
 name: {{ include "metasrv.name" (first .) }}{{ index . 1 }}
 namespace: {{ quote (first .).Release.Namespace }}
-labels: {{ include "metasrv.selector" . }}
+labels: {{ include "metasrv.labels" . }}
+{{- end }}
+
+{{/*
+The metadata of a Service. It takes the arguments of metasrv.metadata, with the annotations before
+the component.
+*/}}
+{{- define "metasrv.serviceMetadata" -}}
+{{ include "metasrv.metadata" . }}
+annotations: {{ index . 2 | default dict | toJson }}
+{{- end }}
+
+{{/*
+A port of a Service. It takes the name, the number and the application protocol, which may be empty.
+Without a protocol, a service mesh takes the names grpc and http for plaintext.
+*/}}
+{{- define "metasrv.servicePort" -}}
+{name: {{ first . }}, port: {{ index . 1 }}{{ with last . }}, appProtocol: {{ quote . }}{{ end }}}
+{{- end }}
+
+{{/* The application protocols of the chart's own ports, by name. */}}
+{{- define "metasrv.appProtocols" -}}
+raft: tcp
+{{- if .Values.tls.enabled }}
+grpc: tls
+http: https
+{{- end }}
+{{- end }}
+
+{{/* An image with its tag. It takes the root and the values of the image. */}}
+{{- define "metasrv.image" -}}
+{{ (last .).repository }}:{{ include "metasrv.text" ((last .).tag | default (first .).Chart.AppVersion) }}
 {{- end }}
 
 {{/* All names of a Service, with commas. It takes the root and the Service's name. */}}

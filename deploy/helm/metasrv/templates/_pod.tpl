@@ -5,22 +5,35 @@ A pod template. It takes:
   container  the fields of the container that belong to this component
   volumes    its further volumes
   role       the role of its certificate, if it mounts one
-  checksum   of settings outside the pod, whose change needs a rollout
 */}}
 {{- define "metasrv.pod" -}}
 {{- $all := .root.Values }}
 {{- $name := include "metasrv.name" .root }}
 {{- $selector := include "metasrv.selector" (list .root .component) }}
-{{- $image := .values.image | default $all.image }}
-{{- $mounts := append (.container.volumeMounts | default list) (dict "name" "tmp" "mountPath" "/tmp") }}
-{{- $volumes := append (.volumes | default list) (dict "name" "tmp" "emptyDir" dict) }}
+{{- $mounts := .container.volumeMounts | default list }}
+{{- $volumes := .volumes | default list }}
+{{- $env := .container.env | default list }}
+{{- $annotations := deepCopy (.values.podAnnotations | default dict) }}
+{{- $initContainers := .values.initContainers | default list }}
+{{- if ne ($all.tmpVolume | default "emptyDir") "none" }}
+{{- $mounts = append $mounts (dict "name" "tmp" "mountPath" "/tmp") }}
+{{- $volumes = append $volumes (dict "name" "tmp" "emptyDir" dict) }}
+{{- $_ := merge $annotations (dict "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes" "tmp") }}
+{{- else if not (has "TMPDIR" (include "metasrv.envNames" .values.env | splitList " ")) }}
+{{- $env = append $env (dict "name" "TMPDIR" "value" "/dev/shm") }}
+{{- end }}
+{{- if and $all.copyZones (has .component (list "members" "datanodes" "frontends")) }}
+{{- $zone := include "metasrv.zoneWait" .root | fromYaml }}
+{{- $initContainers = prepend $initContainers $zone.container }}
+{{- $volumes = append $volumes $zone.volume }}
+{{- end }}
 {{- if and $all.tls.enabled .role }}
 {{- $mounts = append $mounts (dict "name" "tls" "mountPath" "/etc/metasrv-tls" "readOnly" true) }}
 {{- $volumes = append $volumes (include "metasrv.certificateVolume" (list .root "tls" .role) | fromYaml) }}
 {{- end -}}
 metadata:
-  labels: {{ merge (fromJson $selector) (.values.podLabels | default dict) | toJson }}
-  annotations: {{ merge (ternary dict (dict "metasrv.io/settings" .checksum) (empty .checksum)) (.values.podAnnotations | default dict) | toJson }}
+  labels: {{ merge (fromJson $selector) (.values.podLabels | default dict) ($all.commonLabels | default dict) | toJson }}
+  annotations: {{ toJson $annotations }}
 spec:
   serviceAccountName: {{ $name }}-{{ .component }}
   automountServiceAccountToken: {{ eq .component "controller" }}
@@ -41,17 +54,42 @@ spec:
       whenUnsatisfiable: ScheduleAnyway
       labelSelector: {matchLabels: {{ $selector }}}
     {{- end }}
+  {{- with $initContainers }}
+  initContainers:
+    {{- range . }}
+    - {{ ternary . (set (deepCopy .) "securityContext" $all.securityContext) (hasKey . "securityContext") | toJson }}
+    {{- end }}
+  {{- end }}
   containers:
     - name: {{ trimSuffix "s" .component }}
-      image: "{{ $image.repository }}:{{ include "metasrv.text" ($image.tag | default .root.Chart.AppVersion) }}"
+      image: {{ include "metasrv.image" (list .root (.values.image | default $all.image)) | quote }}
       imagePullPolicy: {{ $all.imagePullPolicy }}
       securityContext: {{ toJson $all.securityContext }}
       resources: {{ toJson .values.resources }}
       {{- omit .container "env" "envFrom" "volumeMounts" | toYaml | nindent 6 }}
-      env: {{- concat (.container.env | default list) (.values.env | default list) | toYaml | nindent 8 }}
+      env: {{- concat $env (.values.env | default list) | toYaml | nindent 8 }}
       envFrom: {{ concat (.container.envFrom | default list) (.values.envFrom | default list) | toJson }}
       volumeMounts: {{ concat $mounts (.values.volumeMounts | default list) | toJson }}
   volumes: {{ concat $volumes (.values.volumes | default list) | toJson }}
+{{- end }}
+
+{{/* The names in a list of variables, with spaces. */}}
+{{- define "metasrv.envNames" -}}
+{{ range . }}{{ .name }} {{ end }}
+{{- end }}
+
+{{/* An init container that waits until the controller has copied the zone, and its volume. */}}
+{{- define "metasrv.zoneWait" -}}
+container:
+  name: await-zone
+  image: {{ include "metasrv.image" (list . .Values.image) | quote }}
+  imagePullPolicy: {{ .Values.imagePullPolicy }}
+  command: [metasrv-controller, await-zone, /etc/metasrv-pod/labels]
+  resources: {{ toJson .Values.controller.resources }}
+  volumeMounts: [{name: pod-labels, mountPath: /etc/metasrv-pod}]
+volume:
+  name: pod-labels
+  downwardAPI: {items: [{path: labels, fieldRef: {fieldPath: metadata.labels}}]}
 {{- end }}
 
 {{/* Keeps pods on different machines. It takes "required" or "preferred", and the selector. */}}
@@ -77,6 +115,7 @@ secret:
 {{/* The variables that all nodes get. The kit reads those that begin with METASRV. */}}
 {{- define "metasrv.nodeEnv" -}}
 - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+- {name: POD_HOST, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
 - {name: POD_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
 - {name: METASRV_NODE_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
 - {name: METASRV_ENDPOINTS, value: "{{ include "metasrv.name" . }}.{{ .Release.Namespace }}.svc:3002"}

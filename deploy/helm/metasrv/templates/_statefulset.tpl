@@ -3,14 +3,21 @@ A StatefulSet that the controller manages, with its headless Service, its servic
 disruption budgets. It takes the arguments of metasrv.pod, and the suffix of the StatefulSet's name.
 */}}
 {{- define "metasrv.statefulSet" -}}
-{{- $selector := include "metasrv.selector" (list .root .component) -}}
+{{- $selector := include "metasrv.selector" (list .root .component) }}
+{{- $size := include "metasrv.quantity" .values.storage.size }}
+{{- /* Kubernetes refuses a change of the claim template. The controller grows the claims. */}}
+{{- $templateSize := include "metasrv.quantity" (.values.storage.initialSize | default $size) }}
+{{- with lookup "apps/v1" "StatefulSet" .root.Release.Namespace (print (include "metasrv.name" .root) .suffix) }}
+{{- $templateSize = (first .spec.volumeClaimTemplates).spec.resources.requests.storage }}
+{{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   {{- include "metasrv.metadata" (list .root .suffix .component) | nindent 2 }}
   annotations:
     metasrv.io/revision: {{ include "metasrv.revision" .root | quote }}
-    metasrv.io/storage: {{ toJson .values.storage | quote }}
+    metasrv.io/storage: {{ omit .values.storage "initialSize" | toJson | quote }}
+    metasrv.io/volume-size: {{ quote $size }}
 spec:
   # The controller sets replicas, and replaces outdated pods when that is safe.
   updateStrategy: {type: OnDelete}
@@ -29,25 +36,27 @@ spec:
         storageClassName: {{ quote . }}
         {{- end }}
         resources:
-          requests: {storage: {{ .values.storage.size }}}
+          requests: {storage: {{ quote $templateSize }}}
 ---
 apiVersion: v1
 kind: Service
-metadata: {{- include "metasrv.metadata" (list .root (printf "-%s" .component) .component) | nindent 2 }}
+metadata: {{- include "metasrv.serviceMetadata" (list .root (printf "-%s" .component) .values.headlessServiceAnnotations .component) | nindent 2 }}
 spec:
   clusterIP: None
   # A pod becomes ready only after the others have reached it.
   publishNotReadyAddresses: true
   selector: {{ $selector }}
   ports:
+    {{- $protocols := include "metasrv.appProtocols" .root | fromYaml }}
     {{- range .container.ports }}
-    - {name: {{ .name }}, port: {{ .containerPort }}}
+    - {{ include "metasrv.servicePort" (list .name .containerPort (get $protocols .name)) }}
     {{- end }}
 ---
 {{ include "metasrv.serviceAccount" (list .root .component) }}
-{{- range $held := list false true }}
+{{- $strict := ne (.root.Values.disruptionBudgets | default "strict") "simple" }}
+{{- range $held := ternary (list false true) (list false) $strict }}
 ---
-# The controller labels the pods that must not stop now. The others may stop one at a time.
+# The controller labels the pods that must not stop now, and the ready pods that do no work.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata: {{- include "metasrv.metadata" (list $.root (printf "-%s%s" $.component (ternary "-held" "" $held)) $.component) | nindent 2 }}
@@ -56,6 +65,10 @@ spec:
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels: {{ $selector }}
-    matchExpressions: [{key: metasrv.io/held, operator: {{ ternary "Exists" "DoesNotExist" $held }}}]
+    matchExpressions:
+      - {key: metasrv.io/broken, operator: DoesNotExist}
+      {{- if $strict }}
+      - {key: metasrv.io/held, operator: {{ ternary "Exists" "DoesNotExist" $held }}}
+      {{- end }}
 {{- end }}
 {{- end }}

@@ -19,9 +19,14 @@
 {{- if and (ne $set $name) (not $values.enabled) }}
 {{- fail "these values would stop all datanodes. Is --reuse-values missing? If you want that, delete their StatefulSet first" }}
 {{- end }}
-{{- $installed := dig "metadata" "annotations" "metasrv.io/storage" "" . }}
-{{- if and $installed (ne $installed (toJson $values.storage)) }}
-{{- fail (printf "the storage of the StatefulSet %s must stay %s. To grow a volume, edit its claim" $set $installed) }}
+{{- with dig "metadata" "annotations" "metasrv.io/storage" "{}" . | fromJson }}
+{{- if ne (.className | default "") ($values.storage.className | default "") }}
+{{- fail (printf "storage.className of the StatefulSet %s must stay %q" $set (.className | default "")) }}
+{{- end }}
+{{- $before := include "metasrv.bytes" (include "metasrv.quantity" .size) | int64 }}
+{{- if lt (include "metasrv.bytes" (include "metasrv.quantity" $values.storage.size) | int64) $before }}
+{{- fail (printf "the volumes of the StatefulSet %s can't shrink from %s. Is --reuse-values missing? To undo a growth that has failed, use helm rollback" $set .size) }}
+{{- end }}
 {{- end }}
 {{- end }}
 {{- end }}

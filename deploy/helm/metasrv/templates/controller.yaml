@@ -7,6 +7,28 @@
 {{- join "," $secrets }}
 {{- end }}
 
+{{/*
+The names that the release's members and datanodes may have, with commas. A scale-in and a rollback
+need the pods above the wanted number.
+*/}}
+{{- define "metasrv.podNames" -}}
+{{- $name := include "metasrv.name" . }}
+{{- $datanodes := include "metasrv.nodeValues" (list . "datanodes") | fromJson }}
+{{- $limits := dict $name 16 }}
+{{- if $datanodes.enabled }}
+{{- $set := printf "%s-datanodes" $name }}
+{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace $set | dig "spec" "replicas" 0 }}
+{{- $_ := set $limits $set (max 64 (mul 2 (max $datanodes.replicas $datanodes.autoscaling.maxReplicas $installed))) }}
+{{- end }}
+{{- $names := list }}
+{{- range $set, $limit := $limits }}
+{{- range until (int $limit) }}
+{{- $names = append $names (printf "%s-%d" $set .) }}
+{{- end }}
+{{- end }}
+{{- join "," $names }}
+{{- end }}
+
 {{- define "metasrv.controllerContainer" -}}
 {{- $name := include "metasrv.name" . }}
 {{- $datanodes := include "metasrv.nodeValues" (list . "datanodes") | fromJson }}
@@ -16,7 +38,7 @@ args:
   - --name={{ $name }}
   - --revision={{ include "metasrv.revision" . }}
   - --endpoints={{ $name }}.{{ .Release.Namespace }}.svc:3002
-  - --interval={{ .Values.controller.interval }}
+  - --interval={{ include "metasrv.duration" .Values.controller.interval }}
   - --http-addr=:8080
   - --members={{ .Values.members.replicas }}
   {{- if $datanodes.enabled }}
@@ -31,10 +53,17 @@ args:
   {{- end }}
   {{- end }}
   {{- end }}
-  {{- range $setting, $value := .Values.cluster }}
-  {{- if $value }}
-  - --{{ kebabcase $setting }}={{ $value }}
+  {{- with .Values.cluster.dropRetention }}
+  - --drop-retention={{ include "metasrv.duration" . }}
   {{- end }}
+  {{- with .Values.cluster.minInSyncReplicas }}
+  - --min-in-sync-replicas={{ . }}
+  {{- end }}
+  {{- with .Values.cluster.stateQuota }}
+  - --state-quota={{ include "metasrv.text" . | nospace }}
+  {{- end }}
+  {{- if .Values.copyZones }}
+  - --copy-zones=app.kubernetes.io/name=metasrv,app.kubernetes.io/instance={{ .Release.Name }}
   {{- end }}
   {{- if .Values.restore.from }}
   - --restore-key={{ include "metasrv.restoreKey" . }}
@@ -84,8 +113,17 @@ kind: Role
 metadata: {{- $metadata }}
 rules:
   - {apiGroups: [apps], resources: [statefulsets], resourceNames: [{{ $name }}, {{ $name }}-datanodes], verbs: [get, patch]}
-  - {apiGroups: [""], resources: [pods, persistentvolumeclaims], verbs: [get, list, patch, delete]}
-  - {apiGroups: [""], resources: [pods/eviction], verbs: [create]}
+  {{- $pods := include "metasrv.podNames" . }}
+  - {apiGroups: [""], resources: [pods], resourceNames: [{{ $pods }}], verbs: [patch, delete]}
+  - {apiGroups: [""], resources: [pods/eviction], resourceNames: [{{ $pods }}], verbs: [create]}
+  - {apiGroups: [""], resources: [persistentvolumeclaims], resourceNames: [data-{{ replace "," ",data-" $pods }}], verbs: [patch, delete]}
+  # Kubernetes can't limit these verbs to names.
+  - {apiGroups: [""], resources: [pods, persistentvolumeclaims], verbs: [list]}
+  - {apiGroups: [""], resources: [persistentvolumeclaims, events], verbs: [create]}
+  {{- if .Values.copyZones }}
+  # The pods of frontends have random names.
+  - {apiGroups: [""], resources: [pods], verbs: [patch]}
+  {{- end }}
   - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ $name }}-status], verbs: [get, patch]}
   {{- if and .Values.tls.enabled (eq .Values.tls.issuer "controller") }}
   - {apiGroups: [""], resources: [secrets], resourceNames: [{{ $name }}-ca,{{ include "metasrv.certificateSecrets" . }}], verbs: [get, patch]}
@@ -99,3 +137,19 @@ metadata: {{- $metadata }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}-controller}
 subjects:
   - {kind: ServiceAccount, name: {{ $name }}-controller, namespace: {{ quote .Release.Namespace }}}
+{{- if .Values.copyZones }}
+{{- $clusterWide := printf "%s-controller.%s" $name .Release.Namespace }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: {{ $clusterWide }}, labels: {{ include "metasrv.labels" (list . "controller") }}}
+rules:
+  - {apiGroups: [""], resources: [nodes], verbs: [get]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: {{ $clusterWide }}, labels: {{ include "metasrv.labels" (list . "controller") }}}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $clusterWide }}}
+subjects:
+  - {kind: ServiceAccount, name: {{ $name }}-controller, namespace: {{ quote .Release.Namespace }}}
+{{- end }}

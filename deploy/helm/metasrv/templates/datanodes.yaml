@@ -1,7 +1,7 @@
 {{- define "metasrv.datanodeContainer" -}}
 {{- $values := include "metasrv.nodeValues" (list . "datanodes") | fromJson }}
 {{- $labels := list }}
-{{- range $key, $value := merge (dict "ordinal" "$(POD_INDEX)") $values.labels (dict "zone" "$(POD_ZONE)") }}
+{{- range $key, $value := merge (dict "ordinal" "$(POD_INDEX)") $values.labels (dict "host" "$(POD_HOST)" "zone" "$(POD_ZONE)") }}
 {{- $labels = append $labels (printf "%s=%s" $key $value) }}
 {{- end }}
 command: {{ toJson $values.command }}

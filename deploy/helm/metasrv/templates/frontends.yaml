@@ -16,6 +16,25 @@ ports:
   {{- end }}
 {{- end }}
 
+{{/*
+The replicas of the Deployment, or nothing. An autoscaler's number wins over the values. Server-side
+apply must leave it out once the autoscaler owns it, while other ways of applying would reset it then.
+*/}}
+{{- define "metasrv.frontendReplicas" -}}
+{{- $name := printf "%s-frontends" (include "metasrv.name" .) }}
+{{- $replicas := .Values.frontends.replicas }}
+{{- $installed := lookup "apps/v1" "Deployment" .Release.Namespace $name }}
+{{- if and $installed (not (kindIs "invalid" $replicas)) }}
+{{- range (lookup "autoscaling/v2" "HorizontalPodAutoscaler" .Release.Namespace "").items }}
+{{- if and (eq .spec.scaleTargetRef.kind "Deployment") (eq .spec.scaleTargetRef.name $name) }}
+{{- $owners := toJson $installed.metadata.managedFields }}
+{{- $replicas = ternary nil $installed.spec.replicas (and (contains `"operation":"Apply"` $owners) (contains `"subresource":"scale"` $owners)) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- if not (kindIs "invalid" $replicas) }}{{ int $replicas }}{{ end }}
+{{- end }}
+
 {{- $values := include "metasrv.nodeValues" (list . "frontends") | fromJson }}
 {{- $selector := include "metasrv.selector" (list . "frontends") }}
 {{- $metadata := include "metasrv.metadata" (list . "-frontends" "frontends") | nindent 2 }}
@@ -24,7 +43,9 @@ apiVersion: apps/v1
 kind: Deployment
 metadata: {{- $metadata }}
 spec:
-  replicas: {{ $values.replicas }}
+  {{- with include "metasrv.frontendReplicas" . }}
+  replicas: {{ . }}
+  {{- end }}
   strategy:
     # With a pod on each machine, required anti-affinity leaves no room for a further pod.
     rollingUpdate: {maxSurge: 1, maxUnavailable: {{ ternary 1 0 (eq $values.antiAffinity "required") }}}
@@ -34,13 +55,14 @@ spec:
 ---
 apiVersion: v1
 kind: Service
-metadata: {{- $metadata }}
+metadata: {{- include "metasrv.serviceMetadata" (list . "-frontends" $values.serviceAnnotations "frontends") | nindent 2 }}
 spec:
   type: {{ $values.serviceType }}
   selector: {{ $selector }}
   ports:
     {{- range $name, $port := $values.ports }}
-    - {name: {{ $name }}, port: {{ $port }}}
+    {{- /* With certificates, any port may use TLS. A mesh passes tcp on unread. */}}
+    - {{ include "metasrv.servicePort" (list $name $port (dig "appProtocols" $name (ternary "tcp" "" $.Values.tls.enabled) $values)) }}
     {{- end }}
 ---
 apiVersion: policy/v1

@@ -8,7 +8,7 @@ spec:
   selector: {matchLabels: {{ include "metasrv.selector" (list . "members") }}}
   podMetricsEndpoints:
     - port: http
-      interval: {{ .Values.monitoring.interval }}
+      interval: {{ include "metasrv.duration" .Values.monitoring.interval }}
       relabelings:
         # The alerts need a job whose name contains "metasrv", and instances that outlast a restart.
         - {targetLabel: job, replacement: metasrv/{{ $name }}}
@@ -21,6 +21,19 @@ spec:
         cert: {secret: {name: {{ $name }}-reader-tls, key: tls.crt}}
         keySecret: {name: {{ $name }}-reader-tls, key: tls.key}
       {{- end }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata: {{ merge (include "metasrv.metadata" (list . "-controller" "controller") | fromYaml) (dict "labels" .Values.monitoring.labels) | toJson }}
+spec:
+  selector: {matchLabels: {{ include "metasrv.selector" (list . "controller") }}}
+  podMetricsEndpoints:
+    - port: probes
+      interval: {{ include "metasrv.duration" .Values.monitoring.interval }}
+      relabelings:
+        # The alerts would take a job whose name contains "metasrv" for members.
+        - {targetLabel: job, replacement: chart-controller}
+        - {targetLabel: instance, replacement: {{ $name }}}
 {{- if .Values.monitoring.rules }}
 ---
 apiVersion: monitoring.coreos.com/v1

@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -14,6 +15,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/metasrv/metasrv/tools/kubernetes/e2e"
@@ -23,11 +25,29 @@ func main() {
 	write := flag.String("write", "", "URL that takes line protocol")
 	get := flag.String("get", "", "only print the page at this URL")
 	certs := flag.String("certs", "", "folder with ca.crt, tls.crt and tls.key")
+	stop := flag.Bool("stop-container", false, "only send SIGTERM to the first process of this container")
 	flag.Parse()
-	if err := run(*write, *get, *certs); err != nil {
+	var err error
+	if *stop {
+		err = stopContainer()
+	} else {
+		err = run(*write, *get, *certs)
+	}
+	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
+}
+
+func stopContainer() error {
+	if os.Getenv("KUBERNETES_SERVICE_HOST") == "" {
+		return errors.New("-stop-container works only in a pod")
+	}
+	first, err := os.FindProcess(1)
+	if err != nil {
+		return err
+	}
+	return first.Signal(syscall.SIGTERM)
 }
 
 func run(writeURL, getURL, certs string) error {
