@@ -168,6 +168,7 @@ func exampleProblems() map[string][]health.Problem {
 		all["RuleViolated"] = append(all["RuleViolated"], health.RuleViolated("eu", 2, 1024<<32, "", nil, c),
 			health.RuleViolated("eu", 2, 1024<<32, "no live datanode has zone=eu", nil, c))
 		all["NodesOverbooked"] = append(all["NodesOverbooked"], health.NodesOverbooked(1, 2, c, false), health.NodesOverbooked(1, 0, c, true))
+		all["RegionsOnOneHost"] = append(all["RegionsOnOneHost"], health.RegionsOnOneHost(2, 1024<<32, "h17", 1, 3, c))
 		all["RegionsInOneZone"] = append(all["RegionsInOneZone"], health.RegionsInOneZone(2, 1024<<32, "eu", 1, 3, c))
 	}
 	all["AuthMissing"], all["TLSPreventsElection"] = []health.Problem{health.AuthMissing("m2")}, []health.Problem{health.TLSPreventsElection()}

@@ -88,3 +88,12 @@ func RegionsInOneZone(n uint64, region metasrv.RegionID, zone string, from, to m
 		withPlacementFix(c).
 		run("To move a replica yourself", fmt.Sprintf("metactl region migrate %s --from %d --to %d", region, from, to))
 }
+
+// RegionsOnOneHost is like RegionsInOneZone, for regions whose replicas are all on one host.
+func RegionsOnOneHost(n uint64, region metasrv.RegionID, host string, from, to metasrv.NodeID, c PlacementFixMode) Problem {
+	return rowOf("regions_on_one_host").problem("all replicas of %s are on one host, although there are datanodes on others. "+
+		"For example, region %s is only on host %s", plural.Count(n, "region"), region, host).
+		suchAs(regionSubject(region)).
+		withPlacementFix(c).
+		run("To move a replica yourself", fmt.Sprintf("metactl region migrate %s --from %d --to %d", region, from, to))
+}

@@ -56,8 +56,8 @@ type datanode struct {
 	// reports as blocked, with what they need.
 	build   string
 	blocked map[uint64]*metasrvpb.BlockedReplica
-	// zone is the node's zone, or "".
-	zone string
+	// zone and host are the node's labels, or "".
+	zone, host string
 	// oldRelease is set if the node can't describe its replicas, like those of earlier releases.
 	oldRelease bool
 	program    program
@@ -128,6 +128,9 @@ func (n *datanode) addr() string { return fmt.Sprintf("%s:%d", n.name, n.port) }
 // labels returns the node's labels. c.mu is held.
 func (n *datanode) labels() map[string]string {
 	labels := map[string]string{"side": fmt.Sprint(n.id % 2)}
+	if n.host != "" {
+		labels["host"] = n.host
+	}
 	if n.zone != "" {
 		labels["zone"] = n.zone
 	}

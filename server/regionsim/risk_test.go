@@ -10,18 +10,19 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
+func (c *scenario) setRulesMode(mode metasrvpb.PolicyMode) {
+	must(c.operator.Scheduler().ConfigureScheduler(c.ctx, &metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Policy{
+		Policy: &metasrvpb.PolicySetting{Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES, Mode: mode},
+	}}))(c)
+}
+
 // Regions in a single zone cause only a notice, so the cluster stays healthy. The policy "rules"
 // spreads the region.
 func TestRegionsInOneZoneAreANotice(t *testing.T) {
 	suite.Simulation(t)
 	runScenario(t, 0, noRepairs, func(t *testing.T, c *scenario) {
 		in := func(zone string) func(*datanode) { return func(n *datanode) { n.zone = zone } }
-		rules := func(mode metasrvpb.PolicyMode) {
-			must(c.operator.Scheduler().ConfigureScheduler(c.ctx, &metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Policy{
-				Policy: &metasrvpb.PolicySetting{Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES, Mode: mode},
-			}}))(c)
-		}
-		rules(metasrvpb.PolicyMode_POLICY_MODE_OFF)
+		c.setRulesMode(metasrvpb.PolicyMode_POLICY_MODE_OFF)
 		c.join(in("eu"))
 		c.join(in("eu"))
 		c.table("t", 1, 2)
@@ -43,7 +44,28 @@ func TestRegionsInOneZoneAreANotice(t *testing.T) {
 		c.metricsHave("metasrv_cluster_notices 0") // a rule allows no other zone
 		configure(&metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_RemoveRule{RemoveRule: "eu"}})
 		c.metricsHave("metasrv_cluster_notices 1")
-		rules(metasrvpb.PolicyMode_POLICY_MODE_AUTO)
+		c.setRulesMode(metasrvpb.PolicyMode_POLICY_MODE_AUTO)
+		c.metricsHave("metasrv_cluster_notices 0")
+	})
+}
+
+// A pod may move to another machine with its volume.
+func TestRegionsSpreadAgainAfterADatanodeChangesItsHost(t *testing.T) {
+	suite.Simulation(t)
+	runScenario(t, 0, noRepairs, func(t *testing.T, c *scenario) {
+		on := func(host string) func(*datanode) { return func(n *datanode) { n.host = host } }
+		c.setRulesMode(metasrvpb.PolicyMode_POLICY_MODE_OFF)
+		c.join(on("a"))
+		c.join(on("b"))
+		c.table("t", 3, 2)
+		c.join(on("c"))
+		c.restartWith(c.node(2), on("a"))
+		c.metricsHave("metasrv_cluster_notices 1", `metasrv_cluster_health{state="healthy"} 1`)
+		if v := c.healthStatus(); !contains(v.Notices[0], "all replicas of 3 regions", "only on host a", "set rules auto", "--to 3") {
+			t.Errorf("%+v", v)
+		}
+		c.setRulesMode(metasrvpb.PolicyMode_POLICY_MODE_AUTO)
+		time.Sleep(4 * time.Minute) // the scheduler waits until a restarted node has settled
 		c.metricsHave("metasrv_cluster_notices 0")
 	})
 }

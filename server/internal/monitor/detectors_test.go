@@ -125,8 +125,9 @@ var clusterFaults = []fault{
 	{"store_not_listed", func(s *snapshot) { s.unlistedStores = []string{"a datanode"} }},
 	{"limit_not_enforced", func(s *snapshot) { s.limits = []tablelimit.Status{{}, {UnlimitedNodes: []uint64{1}}} }},
 	{"purge_blocked", func(s *snapshot) { s.blockedPurges = 1 }},
-	{"regions_in_one_zone few_replicas drop_blocked", func(s *snapshot) {
+	{"regions_in_one_zone regions_on_one_host few_replicas drop_blocked", func(s *snapshot) {
 		s.risks = &observed.Risks{OneZone: 1, Undropped: 1, Short: &observed.ShortTables{Count: 1, Names: make([]metasrv.TableName, 1), Replicas: 2}}
+		s.risks.OneHost.Count = 1
 	}},
 	{"node_tls", func(s *snapshot) {
 		s.tlsRejection = "from 10.0.0.7"

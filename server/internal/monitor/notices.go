@@ -191,6 +191,10 @@ func riskNotices(s *snapshot) (notices []health.Problem) {
 		c := tablePlacementFixMode(r.Table, *s.scheduler, s.now)
 		notices = append(notices, health.RegionsInOneZone(r.OneZone, r.Region, r.Zone, r.From, r.To, c))
 	}
+	if h := r.OneHost; h.Count > 0 && s.scheduler != nil {
+		c := tablePlacementFixMode(h.Table, *s.scheduler, s.now)
+		notices = append(notices, health.RegionsOnOneHost(h.Count, h.Region, h.Domain, h.From, h.To, c))
+	}
 	if m := r.MinInSync; m.Blocked > 0 {
 		notices = append(notices, health.MinInSyncNotApplied(m.Blocked, m.Default, m.BlockedTable, m.Reason))
 	}

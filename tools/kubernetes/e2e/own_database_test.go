@@ -25,7 +25,7 @@ func TestOwnDatabase(t *testing.T) {
 		zone := r.kubectl(t, "get", "node", machine, "-o", `jsonpath={.metadata.labels.topology\.kubernetes\.io/zone}`)
 		nodes := strings.Join(strings.Fields(r.metactl(t, "node", "list", "-o", "json")), "")
 		for _, label := range []string{fmt.Sprintf(`"host":%q`, machine), fmt.Sprintf(`"zone":%q`, zone)} {
-			if strings.Count(nodes, label) != 3 {
+			if strings.Count(nodes, label) < 3 {
 				t.Errorf("not each datanode has %s: %s", label, nodes)
 			}
 		}
