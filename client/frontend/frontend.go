@@ -48,7 +48,7 @@ type Config struct {
 	// once.
 	Pinger datanode.Pinger
 	// ConnectTimeout is how long the creation of a table waits for a datanode's response to the
-	// Pinger. The default is 2 s.
+	// Pinger. If it is not positive, it is 2 s.
 	ConnectTimeout time.Duration
 	// Routes replaces the Frontend's own route cache. The caller runs it.
 	Routes *client.RouteCache
@@ -86,7 +86,9 @@ func New(c *client.Client) *Frontend { return NewWithConfig(c, Config{}) }
 func NewWithConfig(c *client.Client, cfg Config) *Frontend {
 	host, _ := os.Hostname() // empty after an error
 	cfg.Name = strings.ToValidUTF8(cmp.Or(cfg.Name, host, "unnamed"), "?")
-	cfg.ConnectTimeout = cmp.Or(cfg.ConnectTimeout, defaultConnectTimeout)
+	if cfg.ConnectTimeout <= 0 {
+		cfg.ConnectTimeout = defaultConnectTimeout
+	}
 	ctx, stop := context.WithCancel(context.Background())
 	f := &Frontend{cfg: cfg, client: c, routes: cfg.Routes, stop: stop, requests: newRequestLog(), sender: "frontend " + cfg.Name}
 	if f.routes == nil {
