@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/mention"
 	"github.com/metasrv/metasrv/internal/plural"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -56,6 +57,8 @@ type Cluster struct {
 	Members []Member
 	// Pods says which members run in Kubernetes.
 	Pods Pods
+	// NodeNames adds the names of nodes to the texts of the Status. It may be nil.
+	NodeNames mention.NodeNames
 	// ProbeProblems are the problems that the caller detected itself, such as unreachable members.
 	ProbeProblems []Problem
 	// Causes are the causes that the caller detected itself.
@@ -91,6 +94,8 @@ func Evaluate(c Cluster) Status {
 	all = c.Pods.Adapt(all)
 	c.fillStartTimes(all)
 	all, causes := c.foldSilentZones(all, slices.Concat(c.Pods.Adapt(c.Causes), FromProtos(c.Stats.GetCauses())))
+	all = withNodeNames(all, c.NodeNames)
+	causes = withNodeNames(causes, c.NodeNames)
 	problems, notices := SplitNotices(WithoutParts(all))
 	v := Status{
 		State:          stateOf(all),

@@ -56,7 +56,7 @@ func BackupOverdue(store string, last time.Time) Problem {
 // OtherIncarnationCalls describes the senders of a restored cluster whose requests the nodes
 // refuse. senders may be empty.
 func OtherIncarnationCalls(nodes []metasrv.NodeID, senders []string) Problem {
-	from := "a restored copy of this cluster"
+	from := restoredCopy
 	if len(senders) > 0 {
 		from += ": " + strings.Join(senders[:min(len(senders), maxNamedSenders)], ", ")
 	}

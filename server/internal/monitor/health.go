@@ -12,7 +12,9 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/internal/health"
+	"github.com/metasrv/metasrv/internal/mention"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/server/internal/member"
 )
@@ -98,7 +100,7 @@ func (h *healthCache) evaluate() (*healthStatus, error) {
 // leaderCluster collects the leader's view of all members as input for health.Evaluate. It leaves
 // Stats unset.
 func (s *snapshot) leaderCluster(own *metasrvpb.StatusResponse) *health.Cluster {
-	c := &health.Cluster{Leader: own, Pods: s.pods(), Now: s.now}
+	c := &health.Cluster{Leader: own, Pods: s.pods(), NodeNames: s.nodeName, Now: s.now}
 	for _, other := range s.members {
 		known := health.Member{ID: other.Record.GetId(), Voter: other.Voter, NonVoter: !other.Voter, BrokenLinks: brokenLinks(other.Links)}
 		switch {
@@ -131,6 +133,12 @@ func (s *snapshot) pods() health.Pods {
 	return health.PodsOf(members)
 }
 
+// nodeName implements mention.NodeNames.
+func (s *snapshot) nodeName(id uint64) string {
+	record, _ := heartbeat.Node(s.view, metasrv.NodeID(id)) // a removed node has no name
+	return mention.NodeName(record.GetInfo().GetLabels())
+}
+
 // fallbackClusterHealth builds a reduced input for health.Evaluate from local information. It is
 // the fallback when the full evaluation has failed with err.
 func (m *Monitor) fallbackClusterHealth(ctx context.Context, err error) *health.Cluster {
@@ -149,7 +157,7 @@ func (m *Monitor) fallbackClusterHealth(ctx context.Context, err error) *health.
 
 // followerCluster returns the input for health.Evaluate on a member that is not a ready leader.
 func (s *snapshot) followerCluster(own *metasrvpb.StatusResponse) *health.Cluster {
-	c := &health.Cluster{Members: []health.Member{{ID: s.id, Status: own}}, Pods: s.pods(), Now: s.now}
+	c := &health.Cluster{Members: []health.Member{{ID: s.id, Status: own}}, Pods: s.pods(), NodeNames: s.nodeName, Now: s.now}
 	switch {
 	case own.GetLeader() != nil:
 	case health.IsBlockedOnlyByTLS(own):
