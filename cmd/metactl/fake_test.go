@@ -158,7 +158,8 @@ func (c *fakeCluster) delay(
 func (m *fakeMember) leads() bool { return m.index == int(m.cluster.leads.Load()) }
 
 func (c *fakeCluster) isHealthy() bool {
-	return slices.Contains([]string{"healthy", "slow", "broken", "waiting", "fed", "young", "leased", "lost", "unserved", "deaf", "paused", "distant", "cut"}, c.state)
+	states := []string{"healthy", "slow", "broken", "waiting", "fed", "young", "leased", "lost", "unserved", "deaf", "paused", "distant", "cut", "named"}
+	return slices.Contains(states, c.state)
 }
 
 func (c *fakeCluster) hasLeader() bool { return c.state != "leaderless" && c.state != "bootstrapping" }
@@ -259,7 +260,7 @@ func (m *fakeMember) Stats(_ context.Context, r *metasrvpb.StatsRequest) (*metas
 		return resp, nil
 	}
 	switch m.cluster.state {
-	case "lost":
+	case "lost", "named":
 		resp.UnservedRegions, resp.LostRegions = 3, 1
 		resp.LostRemedy = &metasrvpb.RegionRemedy{Step: metasrvpb.RegionStep_REGION_STEP_RETURN_STORAGE, Regions: 1, NodeId: 3, StorageUuid: "4f2a"}
 		resp.UnservedRemedy = &metasrvpb.RegionRemedy{Step: metasrvpb.RegionStep_REGION_STEP_START_NODE, Regions: 1, NodeId: 2}

@@ -33,7 +33,8 @@ func fakeNodes() []*metasrvpb.Node {
 	}
 }
 
-// nodes returns fakeNodes. In the state "distant", the first node has round trips.
+// nodes returns fakeNodes. In the state "distant", the first node has round trips. In the state
+// "named", the datanodes have names.
 func (c *fakeCluster) nodes() []*metasrvpb.Node {
 	nodes := fakeNodes()
 	if c.state == "distant" {
@@ -41,6 +42,11 @@ func (c *fakeCluster) nodes() []*metasrvpb.Node {
 		nodes[0].PeerRoundTrips = []*metasrvpb.PeerRoundTrip{
 			{NodeId: 2, RoundTripUs: 30_000}, {NodeId: 3, RoundTripUs: 200, Zone: "a"}, {NodeId: 4, RoundTripUs: 81_000, Zone: "b"},
 		}
+	}
+	if c.state == "named" {
+		nodes[0].Info.Labels["name"] = "db\x1b[2J"
+		nodes[0].Problem = "node 2 can't reach it"
+		nodes[1].Info.Labels = map[string]string{"name": "db-datanodes-2"}
 	}
 	return nodes
 }

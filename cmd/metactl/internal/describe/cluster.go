@@ -8,6 +8,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
+	"github.com/metasrv/metasrv/internal/mention"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -28,6 +29,9 @@ func TableName(n *metasrvpb.TableName) string {
 		Catalog: n.GetCatalogName(), Schema: n.GetSchemaName(), Table: n.GetTableName(),
 	}.String()
 }
+
+// NodeName returns the name of n as messages show it, or "".
+func NodeName(n *metasrvpb.Node) string { return mention.NodeName(n.GetInfo().GetLabels()) }
 
 // NodeRole returns the role of n, such as "datanode".
 func NodeRole(n *metasrvpb.Node) string {

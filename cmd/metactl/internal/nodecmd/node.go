@@ -19,11 +19,13 @@ import (
 	"github.com/metasrv/metasrv/cmd/metactl/internal/parse"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/stopcmd"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/usage"
+	"github.com/metasrv/metasrv/internal/mention"
 	"github.com/metasrv/metasrv/internal/roundtrip"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-const listHelp = `Lists datanodes and frontends. If they report their round trips, it also shows:
+const listHelp = `Lists datanodes and frontends. NAME is the node's label "name", if a node has one. If they report
+their round trips, it also shows:
 
   ZONE      the node's label "zone"
   RTT       the round trip to the metasrv leader
@@ -79,6 +81,7 @@ func parseRole(s string) (metasrvpb.NodeRole, error) {
 
 func listNodes(ctx context.Context, env *ctl.Env, c *client.Client, role metasrvpb.NodeRole) error {
 	var unhealthy []*metasrvpb.Node
+	nameByID := map[uint64]string{}
 	err := ctl.PrintPagedList(ctx, env, output.PagedList[*metasrvpb.ListNodesResponse]{
 		Fetch: func(ctx context.Context, token string) (*metasrvpb.ListNodesResponse, error) {
 			return c.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Header: env.ReadHeader(), Role: role, Limit: ctl.PageLimit(token), PageToken: token})
@@ -87,6 +90,7 @@ func listNodes(ctx context.Context, env *ctl.Env, c *client.Client, role metasrv
 		Rows: func(g *output.Grid, page *metasrvpb.ListNodesResponse) {
 			addNodeRows(g, page.Nodes)
 			for _, n := range page.Nodes {
+				nameByID[n.GetPeer().GetId()] = describe.NodeName(n)
 				if n.GetProblem() != "" {
 					unhealthy = append(unhealthy, n)
 				}
@@ -95,8 +99,9 @@ func listNodes(ctx context.Context, env *ctl.Env, c *client.Client, role metasrv
 	})
 	if err == nil && len(unhealthy) > 0 {
 		env.Out.Printf("\n")
+		names := mention.NodeNames(func(id uint64) string { return nameByID[id] })
 		for _, n := range unhealthy {
-			env.Out.Printf("Node %d: %s\n", n.GetPeer().GetId(), n.GetProblem())
+			env.Out.Printf("Node %s: %s\n", mention.NodeID(n.GetPeer().GetId(), describe.NodeName(n)), names.AddTo(n.GetProblem()))
 		}
 	}
 	return err
@@ -118,12 +123,18 @@ func nodeStoreText(info *metasrvpb.NodeInfo) string {
 	return cmp.Or(info.GetSharedStoreLocation(), fmt.Sprint(info.GetSharedStoreId()))
 }
 
+func hasName(n *metasrvpb.Node) bool { return describe.NodeName(n) != "" }
+
 func hasReservedStop(n *metasrvpb.Node) bool { return n.StopReservation != nil }
 
-// nodeColumns returns the column headers of "node list". GROUP, STORE, the round trips and
+// nodeColumns returns the column headers of "node list". NAME, GROUP, STORE, the round trips and
 // RESERVED-STOP are included only if some node has one.
 func nodeColumns(nodes []*metasrvpb.Node) []string {
-	columns := []string{"NODE", "ADDRESS", "ROLE"}
+	columns := []string{"NODE"}
+	if slices.ContainsFunc(nodes, hasName) {
+		columns = append(columns, "NAME")
+	}
+	columns = append(columns, "ADDRESS", "ROLE")
 	if anyNodeInGroup(nodes) {
 		columns = append(columns, "GROUP")
 	}
@@ -142,10 +153,15 @@ func nodeColumns(nodes []*metasrvpb.Node) []string {
 
 func addNodeRows(g *output.Grid, nodes []*metasrvpb.Node) {
 	grouped, shared := anyNodeInGroup(nodes), anyNodeHasStore(nodes)
+	named := slices.ContainsFunc(nodes, hasName)
 	measured := slices.ContainsFunc(nodes, hasRoundTrips)
 	reserved := slices.ContainsFunc(nodes, hasReservedStop)
 	for _, n := range nodes {
-		row := []string{output.Number(n.GetPeer().GetId()), n.GetPeer().GetAddr(), describe.NodeRole(n)}
+		row := []string{output.Number(n.GetPeer().GetId())}
+		if named {
+			row = append(row, describe.NodeName(n))
+		}
+		row = append(row, n.GetPeer().GetAddr(), describe.NodeRole(n))
 		if grouped {
 			row = append(row, n.GetInfo().GetGroup())
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/metasrv/metasrv/cmd/metactl/internal/describe"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
+	"github.com/metasrv/metasrv/internal/mention"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -14,7 +15,7 @@ import (
 func nodeRows(n *metasrvpb.Node) [][2]string {
 	info, stat, capacity := n.GetInfo(), n.GetStat(), n.GetInfo().GetCapacity()
 	rows := [][2]string{
-		{"Node", output.Number(n.GetPeer().GetId())},
+		{"Node", mention.NodeID(n.GetPeer().GetId(), describe.NodeName(n))},
 		{"Address", n.GetPeer().GetAddr()},
 		{"Role", describe.NodeRole(n)},
 		{"State", describe.NodeStatus(n)},

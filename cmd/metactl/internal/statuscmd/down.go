@@ -5,17 +5,23 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/ctl"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/describe"
 	"github.com/metasrv/metasrv/cmd/metactl/internal/probe"
+	"github.com/metasrv/metasrv/internal/mention"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // downDatanode is a datanode that is down. Its JSON form is part of the output.
 type downDatanode struct {
 	ID      uint64 `json:"id,string"`
+	Name    string `json:"name,omitempty"`
 	Addr    string `json:"addr"`
 	Drained bool   `json:"drained,omitempty"`
+	// shownName is Name as messages show it.
+	shownName string
 }
 
 // listDownDatanodes asks the metasrv leader for all datanodes that are down, because the causes
@@ -30,7 +36,10 @@ func listDownDatanodes(ctx context.Context, env *ctl.Env, found Result) (down []
 		list, err := c.ListNodes(ctx, &metasrvpb.ListNodesRequest{Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE})
 		for _, n := range list.GetNodes() {
 			if n.GetState() == metasrvpb.NodeState_NODE_STATE_DOWN {
-				down = append(down, downDatanode{n.GetPeer().GetId(), n.GetPeer().GetAddr(), n.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_DRAINED})
+				down = append(down, downDatanode{
+					ID: n.GetPeer().GetId(), Name: n.GetInfo().GetLabels()[metasrv.NodeNameLabel], Addr: n.GetPeer().GetAddr(),
+					Drained: n.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_DRAINED, shownName: describe.NodeName(n),
+				})
 			}
 		}
 		return err
@@ -46,7 +55,7 @@ func listDownDatanodes(ctx context.Context, env *ctl.Env, found Result) (down []
 func downLine(down []downDatanode) string {
 	var texts []string
 	for _, n := range down {
-		text := fmt.Sprintf("datanode %d at %s", n.ID, n.Addr)
+		text := fmt.Sprintf("datanode %s at %s", mention.NodeID(n.ID, n.shownName), n.Addr)
 		if n.Drained {
 			text += " (drained)"
 		}

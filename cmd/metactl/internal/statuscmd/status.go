@@ -173,6 +173,8 @@ func CheckCluster(ctx context.Context, env *ctl.Env) (Result, error) {
 		})
 		if err != nil {
 			cluster.ProbeProblems = append(cluster.ProbeProblems, health.StatsUnavailable(err))
+		} else {
+			cluster.NodeNames = nodeNames(ctx, &direct)
 		}
 	}
 	return Result{HealthStatus: health.Evaluate(cluster), Results: results, stats: cluster.Stats}, nil
