@@ -20,6 +20,8 @@ const (
 	// An event shows maxShown nodes and tables. It stores up to maxIndexed tables for filters.
 	maxShown   = 10
 	maxIndexed = 1000
+	// beforeTableNames separates a message from the names of its tables.
+	beforeTableNames = ". Tables: "
 )
 
 const (
@@ -95,7 +97,7 @@ func (e event) withTableNames() event {
 	if len(e.TableIds) > len(names) {
 		names = append(names, "…")
 	}
-	e.Event.Message = clip(e.Event.Message + ". Tables: " + strings.Join(names, ", "))
+	e.Event.Message = clip(e.Event.Message + beforeTableNames + strings.Join(names, ", "))
 	return e
 }
 

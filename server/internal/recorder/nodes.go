@@ -8,6 +8,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/mention"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -25,7 +26,7 @@ const (
 
 // nodeEvent returns an event whose message begins with the node.
 func nodeEvent(n *storagepb.NodeRecord, kind, format string, args ...any) event {
-	name := fmt.Sprint("node ", n.GetPeer().GetId())
+	name := "node " + mention.NodeID(n.GetPeer().GetId(), mention.NodeName(n.GetInfo().GetLabels()))
 	if n.GetInfo().GetRole() == metasrvpb.NodeRole_NODE_ROLE_FRONTEND {
 		name = "frontend " + name
 	}

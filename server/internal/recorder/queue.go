@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/metasrv/metasrv/internal/mention"
 	"github.com/metasrv/metasrv/internal/plural"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -24,6 +25,9 @@ var maxUnmerged = map[storagepb.EventClass]int{classNode: 10, classTable: 200, c
 
 // queue holds the events that are not proposed yet. It is safe for concurrent use.
 type queue struct {
+	// nodeNames has the names that add puts into messages.
+	nodeNames mention.NodeNames
+
 	mu sync.Mutex
 	// added has the events of the current round, and ready those of earlier rounds.
 	added []event
@@ -33,6 +37,7 @@ type queue struct {
 }
 
 func (q *queue) add(e event) {
+	e.withNodeNames(q.nodeNames)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.added = append(q.added, e)

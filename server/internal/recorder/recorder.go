@@ -77,6 +77,7 @@ func New(t *control.Term, m Member, leaderless Leaderless) (*Recorder, error) {
 		conditions: conditions{known: known, changed: map[string]*storagepb.EventCondition{}}, detections: map[string]detection{},
 		batch: cursor.Batch, revision: view.Revision(), reasons: reasons{byRevision: map[uint64]string{}},
 	}
+	r.queue.nodeNames = r.nodeName
 	if cursor.Batch > 0 {
 		r.revision = cursor.Revision
 	}

@@ -46,7 +46,7 @@ func (n *flakyNode) Propose(ctx context.Context, p state.Proposal) (result state
 
 func newNode(version uint32) *flakyNode {
 	return &flakyNode{
-		Node:    memory.NewAt(version, events.NewApplier(), catalog.NewApplier(), config.NewApplier()),
+		Node:    memory.NewAt(version, events.NewApplier(), catalog.NewApplier(), config.NewApplier(), heartbeat.NewApplier()),
 		members: []raftfsm.Member{{Record: &storagepb.MemberRecord{Id: "m1"}, Voter: true}},
 	}
 }
