@@ -113,7 +113,7 @@ func planDrain(p *page, a *action) error {
 	if load.err == nil && n.GetReportedReplicas() >= n.GetReplicas() {
 		size = ", " + humanize.IBytes(load.Data.GetReplicaBytes()) + ","
 	}
-	a.Title, a.Command, a.Back = fmt.Sprint("Drain node ", id), fmt.Sprint("metactl node drain ", id), fmt.Sprint("nodes/", id)
+	a.Title, a.Command, a.Back = "Drain node "+p.names.withID(id), fmt.Sprint("metactl node drain ", id), fmt.Sprint("nodes/", id)
 	a.Effect = fmt.Sprintf("This moves %s%s to other datanodes, including %s. The node gets no new replicas until you undrain it.",
 		formatCountOf(n.GetReplicas(), "replica"), size, formatCountOf(n.GetRegionLeaders(), "region leader"))
 	if all.Note == "" && p.NoLeader == "" && n.GetReplicas() > 0 {
@@ -130,7 +130,7 @@ func planDrain(p *page, a *action) error {
 
 func planUndrain(p *page, a *action) error {
 	id := p.number("id")
-	a.Title, a.Command, a.Back = fmt.Sprint("Undrain node ", id), fmt.Sprint("metactl node undrain ", id), fmt.Sprint("nodes/", id)
+	a.Title, a.Command, a.Back = "Undrain node "+p.names.withID(id), fmt.Sprint("metactl node undrain ", id), fmt.Sprint("nodes/", id)
 	a.Effect = "The node can get replicas again, and a running drain ends. Replicas that have moved stay where they are."
 	a.run = send(p.cluster.UndrainNode, &metasrvpb.UndrainNodeRequest{NodeId: id})
 	return read(p, p.cluster.GetNode, &metasrvpb.GetNodeRequest{NodeId: id}).err
@@ -144,8 +144,8 @@ func planRegionTransfer(p *page, a *action) error {
 	}
 	found := read(p, p.cluster.GetRegion, &metasrvpb.GetRegionRequest{RegionId: uint64(id)})
 	a.Title, a.Command, a.Back = "Transfer the leader of region "+id.String(), fmt.Sprintf("metactl region transfer-leader %s --to %d", id, to), "regions/"+id.String()
-	a.Effect = fmt.Sprintf("Node %d becomes the leader of this region of %s. No data is copied. Writes to the region pause during the handover.",
-		to, shortName(found.Data.GetRegion().GetTableName()))
+	a.Effect = fmt.Sprintf("Node %s becomes the leader of this region of %s. No data is copied. Writes to the region pause during the handover.",
+		p.names.withID(to), shortName(found.Data.GetRegion().GetTableName()))
 	a.startsProcedure(p, &metasrvpb.StartProcedureRequest{Procedure: &metasrvpb.StartProcedureRequest_TransferRegionLeader{
 		TransferRegionLeader: &metasrvpb.TransferRegionLeader{RegionId: uint64(id), ToNodeId: to},
 	}})

@@ -32,10 +32,15 @@ const (
 	maxFormBytes = 16 << 10
 )
 
-// templates are parsed on first use, because many members never serve a page.
-var templates = sync.OnceValue(func() *template.Template {
-	return template.Must(template.New("").Funcs(templateFuncs).ParseFS(files, "templates/*.html"))
+// parsedTemplates are parsed on first use, because many members never serve a page.
+var parsedTemplates = sync.OnceValue(func() *template.Template {
+	return template.Must(template.New("").Funcs(templateFuncs).Funcs(new(nodeNames).templateFuncs()).ParseFS(files, "templates/*.html"))
 })
+
+// templatesWith returns a copy of the templates that shows the given names.
+func templatesWith(names *nodeNames) *template.Template {
+	return template.Must(parsedTemplates().Clone()).Funcs(names.templateFuncs())
+}
 
 type console struct {
 	conn        grpc.ClientConnInterface
@@ -47,6 +52,8 @@ type console struct {
 	scheduler   metasrvpb.SchedulerClient
 	cache       cache
 	slots       chan struct{}
+	names       nodeNames
+	templates   func() *template.Template
 }
 
 // New returns the console, for paths from "/". All of its links are relative, so it works below any
@@ -58,6 +65,7 @@ func New(conn grpc.ClientConnInterface) http.Handler {
 		maintenance: metasrvpb.NewMaintenanceClient(conn), scheduler: metasrvpb.NewSchedulerClient(conn), slots: make(chan struct{}, maxPages),
 		audit: metasrvpb.NewAuditClient(conn), conn: conn,
 	}
+	c.templates = sync.OnceValue(func() *template.Template { return templatesWith(&c.names) })
 	mux := http.NewServeMux()
 	for pattern, show := range map[string]func(*page) error{
 		"GET /{$}":             showOverview,

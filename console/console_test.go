@@ -57,6 +57,7 @@ func TestPagesOfALargeClusterAreSmallAndEscaped(t *testing.T) {
 }
 
 func TestEachPanelFailsAlone(t *testing.T) {
+	showsNodeList := regexp.MustCompile(`^/(load|nodes|tables/t)\?`)
 	synctest.Test(t, func(t *testing.T) {
 		for _, target := range allPages[:len(allPages)-2] {
 			var used sync.Map
@@ -74,7 +75,8 @@ func TestEachPanelFailsAlone(t *testing.T) {
 				}}), target)
 				// These reads only add details to some pages.
 				optional := failing == "ListMembers" && target != "/" || failing == "ListProcedures" && strings.Contains(target, "hours") ||
-					failing == "GetTable" && strings.HasPrefix(target, "/regions")
+					failing == "GetTable" && strings.HasPrefix(target, "/regions") ||
+					failing == "ListNodes" && !showsNodeList.MatchString(target)
 				if !optional && !strings.Contains(body, "The disk is on fire.") {
 					t.Errorf("%s doesn't say that %s has failed", target, failing)
 				}
@@ -111,7 +113,7 @@ func TestOnlySummariesOfTheLoadAreStaleDuringASlowRefresh(t *testing.T) {
 	for slowMethod, mayBeStale := range map[string]bool{"GetHeatMap": true, "GetTopLoad": true, "GetHealth": false} {
 		synctest.Test(t, func(t *testing.T) {
 			var hangs atomic.Bool
-			console := New(&fakeAPI{before: func(ctx context.Context, method string, isStale bool) error {
+			console := New(&fakeAPI{nodes: namedNodes(), before: func(ctx context.Context, method string, isStale bool) error {
 				if method == slowMethod && !isStale && hangs.Load() {
 					<-ctx.Done()
 				}

@@ -28,6 +28,8 @@ type fakeAPI struct {
 	empty bool
 	// health, if set, is added to the response of GetHealth.
 	health *metasrvpb.GetHealthResponse
+	// nodes, if set, replaces the nodes in the response of ListNodes.
+	nodes []*metasrvpb.Node
 }
 
 func (f *fakeAPI) Invoke(ctx context.Context, method string, request, reply any, _ ...grpc.CallOption) error {
@@ -38,7 +40,9 @@ func (f *fakeAPI) Invoke(ctx context.Context, method string, request, reply any,
 		}
 	}
 	m := reply.(proto.Message).ProtoReflect()
-	if !f.empty {
+	if resp, ok := reply.(*metasrvpb.ListNodesResponse); ok && f.nodes != nil {
+		resp.Nodes = f.nodes
+	} else if !f.empty {
 		fill(m, 1, request.(proto.Message))
 	}
 	if resp, ok := reply.(*metasrvpb.GetHealthResponse); ok {
@@ -99,6 +103,7 @@ func fill(m protoreflect.Message, n int, request proto.Message) {
 		switch field := m.Descriptor().Fields().Get(i); {
 		case field.IsMap():
 			m.Mutable(field).Map().Set(protoreflect.ValueOf("zone").MapKey(), protoreflect.ValueOf(longText))
+			m.Mutable(field).Map().Set(protoreflect.ValueOf("name").MapKey(), protoreflect.ValueOf(longText))
 		case field.IsList():
 			list, length := m.Mutable(field).List(), listLength(field, request)
 			for k := range length {

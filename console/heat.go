@@ -28,11 +28,12 @@ type heatPanel struct {
 	*panel[*metasrvpb.GetHeatMapResponse]
 	request    *metasrvpb.GetHeatMapRequest
 	procedures *panel[*metasrvpb.ListProceduresResponse]
+	names      *nodeNames
 }
 
 func fetchHeat(p *page, request *metasrvpb.GetHeatMapRequest, procedures *panel[*metasrvpb.ListProceduresResponse]) heatPanel {
 	request.Metric, request.Hours = p.metric(), p.hours()
-	return heatPanel{fetch(p, p.cluster.GetHeatMap, request), request, procedures}
+	return heatPanel{fetch(p, p.cluster.GetHeatMap, request), request, procedures, &p.names}
 }
 
 // heatMap is a heat map as SVG paths. A column is one unit wide.
@@ -104,7 +105,7 @@ func (h heatPanel) label(row *metasrvpb.HeatMapRow) (text, href string) {
 	region := metasrv.RegionID(row.GetRegionId()).String()
 	switch {
 	case row.GetNodeId() != 0:
-		text, href = fmt.Sprint("node ", row.GetNodeId()), fmt.Sprint("nodes/", row.GetNodeId())
+		text, href = "node "+h.names.withID(row.GetNodeId()), fmt.Sprint("nodes/", row.GetNodeId())
 	case row.GetRegionId() == 0:
 		text, href = shortName(row.GetTableName()), tableHref(row.GetTableName())
 	case h.request.GetTableName() == nil && row.GetCount() == 1:

@@ -38,6 +38,7 @@ func authenticated(show func(*page) error) func(*page) error {
 		if err == nil && !slices.ContainsFunc(members.GetMembers(), (*metasrvpb.Member).GetLeader) {
 			p.NoLeader = describeAge(members.GetHeader())
 		}
+		p.refreshNodeNames()
 		return show(p)
 	}
 }

@@ -3,6 +3,8 @@ package console
 import (
 	"regexp"
 	"strings"
+
+	"github.com/metasrv/metasrv/internal/mention"
 )
 
 // span is a part of a message: plain text, a link, a command, or text that a user has typed.
@@ -11,19 +13,12 @@ type span struct {
 	Command, Typed bool
 }
 
-// quoted matches a name or a value in the quotes of Go or of a shell.
-const quoted = `"(?:\\.|[^"\\])*"|\B(?:'[^']*'|\\')+`
-
 var (
-	mention = regexp.MustCompile(quoted +
-		`|: ((?:metactl |systemctl |kubectl |metasrv (?:recover|restore|rebuild))(?:` + quoted + `|.)*?)(?:[.,;] |\.?$)` +
-		`|(?i)\b(?:data)?(node|region|procedure|decision) (\d+(?:/\d+)?)\b`)
+	commandOrObject = regexp.MustCompile(mention.Quoted + `|` + mention.Command + `|(?i)\b(?:data)?(node|region|procedure|decision) (\d+(?:/\d+)?)\b`)
 
-	// Members of all releases put a user's reason into their messages in parentheses, without
-	// escaping. reasonStart matches the text before a reason. haltReason matches the reason of
-	// maintenance mode or of a pause, up to the last advice to end it.
-	reasonStart = regexp.MustCompile(`(?:mode is on since [^(]*UTC|scheduler is paused(?: until [^(]*UTC)?|(by procedure \d+)) \(`)
-	haltReason  = regexp.MustCompile(`(?s)^(.*)\)[.;] [\w .]+: metactl (?:maintenance off|scheduler resume)[^:…]*$`)
+	// haltReason matches the reason of maintenance mode or of a pause, up to the last advice to
+	// end it.
+	haltReason = regexp.MustCompile(`(?s)^(.*)\)[.;] [\w .]+: metactl (?:maintenance off|scheduler resume)[^:…]*$`)
 
 	// plainWord matches a first word that doesn't look like a name, such as m1 or iSCSI.
 	plainWord = regexp.MustCompile(`^[a-z][a-z'-]*[.,:;]?(?: |$)`)
@@ -40,11 +35,11 @@ func capitalize(text string) string {
 // annotate finds the commands and the objects that a message of metasrv mentions. It skips quoted
 // names and a user's reason. A reason without a known end takes the rest of the message.
 func annotate(text string) []span {
-	start := reasonStart.FindStringSubmatchIndex(text)
-	if start == nil {
+	from, ofProcedure := mention.ReasonStart(text)
+	if from < 0 {
 		return findMentions(text)
 	}
-	from, to, ofProcedure := start[1], len(text), start[2] >= 0
+	to := len(text)
 	if m := haltReason.FindStringSubmatch(text[from:]); m != nil && !ofProcedure {
 		to = from + len(m[1])
 	}
@@ -54,7 +49,7 @@ func annotate(text string) []span {
 
 func findMentions(text string) (spans []span) {
 	done := 0
-	for _, m := range mention.FindAllStringSubmatchIndex(text, 12) {
+	for _, m := range commandOrObject.FindAllStringSubmatchIndex(text, 12) {
 		from, to, found := m[2], m[3], span{Command: true}
 		if m[4] >= 0 {
 			from, to, found = m[0], m[1], span{Href: strings.ToLower(text[m[4]:m[5]]) + "s/" + text[m[6]:m[7]]}

@@ -59,7 +59,8 @@ func TestRefusalsAndCancellationsAreShownAsTyped(t *testing.T) {
 		p.procedureEvent(&metasrvpb.Procedure{State: metasrvpb.ProcedureState_PROCEDURE_STATE_ROLLING_BACK, WaitingFor: "node 2", Error: text}),
 	} {
 		var out strings.Builder
-		err := errors.Join(templates().ExecuteTemplate(&out, "eventFacts", e), templates().ExecuteTemplate(&out, "events", []event{e}))
+		templates := templatesWith(&nodeNames{})
+		err := errors.Join(templates.ExecuteTemplate(&out, "eventFacts", e), templates.ExecuteTemplate(&out, "events", []event{e}))
 		if err != nil || strings.Count(out.String(), text) != 2 {
 			t.Errorf("%s: %s, %v", e.State, &out, err)
 		}

@@ -2,11 +2,12 @@ package console
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
+	"github.com/metasrv/metasrv/internal/mention"
 	"github.com/metasrv/metasrv/internal/roundtrip"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -19,10 +20,30 @@ func nodesOf(list *metasrvpb.ListNodesResponse) []node {
 }
 
 func (n node) ID() uint64   { return n.GetPeer().GetId() }
+func (n node) Name() string { return mention.NodeName(n.GetInfo().GetLabels()) }
 func (n node) Zone() string { return clip(64, n.GetInfo().GetLabels()["zone"]) }
 func (n node) IsLive() bool { return n.GetState() == metasrvpb.NodeState_NODE_STATE_LIVE }
 func (n node) IsFrontend() bool {
 	return n.GetInfo().GetRole() == metasrvpb.NodeRole_NODE_ROLE_FRONTEND
+}
+
+// NamedID returns a text such as "7 (db-2)".
+func (n node) NamedID() string { return mention.NodeID(n.ID(), n.Name()) }
+
+// Build returns the build of the node's program, or else its version.
+func (n node) Build() string { return cmp.Or(n.GetInfo().GetBuild(), n.GetInfo().GetVersion()) }
+
+// Uptime returns the time since the process of a live node has registered.
+func (n node) Uptime(now time.Time) string {
+	if !n.IsLive() || n.GetRegisteredAtMs() == 0 {
+		return "–"
+	}
+	return formatDuration(uint64(max(0, now.UnixMilli()-n.GetRegisteredAtMs())))
+}
+
+// ReportsUsage reports whether the node is live, and measures its CPU or its memory.
+func (n node) ReportsUsage() bool {
+	return n.IsLive() && (n.GetStat().GetCpuUsage() > 0 || n.GetStat().GetMemoryUsedBytes() > 0)
 }
 
 // ToZones returns the node's round trips to other datanodes, by their zone.
@@ -49,6 +70,10 @@ func sortNodes(nodes []node, key string) {
 			return float64(n.GetReplicas())
 		case key == "leaders":
 			return float64(n.GetRegionLeaders())
+		case key == "cpu" && n.IsLive():
+			return n.GetStat().GetCpuUsage()
+		case key == "memory" && n.IsLive():
+			return float64(n.GetStat().GetMemoryUsedBytes())
 		case key == "disk":
 			return float64(n.GetStat().GetDiskUsedBytes())
 		case key == "" && (!n.IsLive() || n.GetProblem() != ""):
@@ -100,5 +125,5 @@ func showNode(p *page) error {
 	}
 	n.Node, n.Note = node{found.Data.GetNode()}, found.Note
 	n.Charts.Node = n.Node
-	return p.render("node", fmt.Sprint("Node ", id), n)
+	return p.render("node", "Node "+mention.NodeID(id, cmp.Or(n.Node.Name(), p.names.of(id))), n)
 }

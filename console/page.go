@@ -49,7 +49,7 @@ func (p *page) render(name, title string, data any) error {
 	p.reads.Wait()
 	p.Title = title
 	var html bytes.Buffer
-	t := templates()
+	t := p.templates()
 	err := errors.Join(t.ExecuteTemplate(&html, "header", p), t.ExecuteTemplate(&html, name, data))
 	if bytes.Contains(html.Bytes(), []byte("RCU")) || bytes.Contains(html.Bytes(), []byte("WCU")) { // also in messages of the cluster
 		err = errors.Join(err, t.ExecuteTemplate(&html, "units", nil))

@@ -35,16 +35,26 @@ func textProblems(texts []string) (problems []problem) {
 	return problems
 }
 
+// subjectLink leads to the page of a subject. A link to a node has only Node.
+type subjectLink struct {
+	Text, Href string
+	Node       uint64
+}
+
 // Links returns a link for each subject that has a page.
-func (p problem) Links() (links []span) {
+func (p problem) Links() (links []subjectLink) {
 	for _, s := range p.GetSubjects() {
 		text := s.GetKind() + "\u00a0" + clip(80, s.GetId())
 		switch s.GetKind() {
-		case "node", "region", "procedure":
-			links = append(links, span{Text: text, Href: s.GetKind() + "s/" + s.GetId()})
+		case "node":
+			if id, err := parseID(s.GetId()); err == nil {
+				links = append(links, subjectLink{Node: id})
+			}
+		case "region", "procedure":
+			links = append(links, subjectLink{Text: text, Href: s.GetKind() + "s/" + s.GetId()})
 		case "table":
 			text = "table\u00a0" + clip(80, strings.TrimPrefix(s.GetId(), metasrv.DefaultCatalog+"."+metasrv.DefaultSchema+"."))
-			links = append(links, span{Text: text, Href: "tables/" + url.PathEscape(s.GetId())})
+			links = append(links, subjectLink{Text: text, Href: "tables/" + url.PathEscape(s.GetId())})
 		}
 	}
 	return links

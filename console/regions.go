@@ -2,7 +2,6 @@ package console
 
 import (
 	"cmp"
-	"fmt"
 
 	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -79,7 +78,7 @@ func showRegions(p *page) error {
 	links.Previous, links.Next = within.Previous, cmp.Or(within.Next, links.Next)
 	title := "Regions"
 	if request.NodeId != 0 {
-		title = fmt.Sprint("Regions on node ", request.NodeId)
+		title = "Regions on node " + p.names.withID(request.NodeId)
 	}
 	return p.render("regions", title, regionsPage{p, regions, list.Note, links})
 }

@@ -83,10 +83,10 @@ func (s *searchPage) findByID(query string) {
 		s.add("region", parsed.String(), shortName(r.Data.GetRegion().GetTableName()))
 	}
 	if has(s, procedure) {
-		s.add("procedure", fmt.Sprint(id), p.procedureEvent(procedure.Data.GetProcedure()).Title)
+		s.add("procedure", fmt.Sprint(id), p.names.addTo(p.procedureEvent(procedure.Data.GetProcedure()).Title))
 	}
 	if has(s, decision) {
-		s.add("decision", fmt.Sprint(id), p.decisionEvent(decision.Data.GetDecision()).Title)
+		s.add("decision", fmt.Sprint(id), p.names.addTo(p.decisionEvent(decision.Data.GetDecision()).Title))
 	}
 }
 
@@ -133,7 +133,8 @@ func (s *searchPage) add(kind, id, detail string) {
 }
 
 func (s *searchPage) addNode(n node) {
-	s.add("node", fmt.Sprint(n.ID()), n.GetPeer().GetAddr()+" "+formatLabels(n.GetInfo().GetLabels()))
+	detail := n.GetPeer().GetAddr() + " " + formatLabels(n.GetInfo().GetLabels())
+	s.Results = append(s.Results, searchResult{"node", "node " + n.NamedID(), fmt.Sprint("nodes/", n.ID()), detail})
 }
 
 func (s *searchPage) addTable(t table) {
