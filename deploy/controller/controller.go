@@ -33,6 +33,7 @@ type controller struct {
 	// probe returns an error unless a member responds at a gRPC address.
 	probe   func(ctx context.Context, addr string) error
 	now     func() time.Time
+	started time.Time
 	log     *slog.Logger
 	metrics *metrics
 	// failures is keyed by the text of the step, and progress by the key of the set.
@@ -42,7 +43,7 @@ type controller struct {
 
 func newController(cfg config, kube kubernetes, d dialer, log *slog.Logger) *controller {
 	return &controller{
-		cfg: cfg, kube: kube, dial: d.dial, probe: d.probe, now: time.Now, log: log, metrics: newMetrics(),
+		cfg: cfg, kube: kube, dial: d.dial, probe: d.probe, now: time.Now, started: time.Now(), log: log, metrics: newMetrics(),
 		failures: map[string]failure{}, progress: map[string]*progress{},
 	}
 }
@@ -88,7 +89,10 @@ func (c *controller) round(ctx context.Context) (settled bool, err error) {
 		if err := o.observeMetasrv(ctx, api.metasrv); err != nil {
 			c.log.Warn("can't read from metasrv", "error", err)
 		}
-		o.probeMembers(ctx, c.probe)
+		c.probeMembers(ctx, o)
+	}
+	for _, s := range o.sets() {
+		s.problem = o.firstProblem(s.active())
 	}
 	settled = true
 	statuses := map[string]string{}

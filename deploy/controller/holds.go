@@ -22,7 +22,7 @@ const maxChecksPerRound = 256
 // checkStops asks metasrv whether the pods of s may stop. In a large cluster, it asks for a random
 // sample.
 func (o *snapshot) checkStops(ctx context.Context, api metasrvClient, s *set) {
-	if o.cluster == nil || s.replicas() == 1 || o.firstProblem(s.active()) != "" {
+	if o.cluster == nil || s.replicas() == 1 || s.problem != "" {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
@@ -85,11 +85,11 @@ func (p *slot) heldBecause() string {
 
 // holdReason returns why the pod must not be evicted, or "".
 func (o *snapshot) holdReason(s *set, p *slot) string {
-	switch problem := o.firstProblem(s.active()); {
-	case s.replicas() == 1 || o.isBroken(p) || o.isDispensable(s, p):
+	switch {
+	case s.replicas() == 1 || o.isBroken(p) || o.mayEvictReady(s, p):
 		return ""
-	case problem != "":
-		return problem
+	case s.problem != "":
+		return s.problem
 	case o.cluster == nil:
 		return o.unavailable
 	case !p.isRegistered():
@@ -109,15 +109,18 @@ func (o *snapshot) planMarks(s *set) (steps []step) {
 			continue
 		}
 		reason := o.withKubectl(o.holdReason(s, p))
-		labels := map[string]string{heldKey: trueIf(reason != ""), brokenKey: trueIf(o.isDispensable(s, p))}
+		labels := map[string]string{heldKey: trueIf(reason != ""), outOfServiceKey: trueIf(o.mayEvictReady(s, p))}
 		annotations := map[string]string{heldBecauseKey: reason, failingSinceKey: o.failingSince(p), volumeGrowsKey: trueIf(s.startedBeforeGrowth(p))}
 		marks := metadataPatch{Labels: diff(p.pod.Labels, labels), Annotations: diff(p.pod.Annotations, annotations)}
 		if len(marks.Labels)+len(marks.Annotations) == 0 {
 			continue
 		}
-		text := "releasing pod " + p.name
-		if reason != "" {
-			text = "holding pod " + p.name + ": " + reason
+		text := "holding pod " + p.name + ": " + reason
+		switch reason {
+		case p.heldBecause():
+			text = "marking pod " + p.name
+		case "":
+			text = "releasing pod " + p.name
 		}
 		steps = append(steps, change(text, pods, p.pod, patch{Metadata: marks}))
 	}

@@ -21,7 +21,7 @@ import (
 const leaderTimeout = 4 * time.Second
 
 func (c *controller) observeKubernetes(ctx context.Context) (*snapshot, error) {
-	o := &snapshot{cfg: c.cfg, now: c.now(), failures: c.failures, members: &set{key: membersKey, wanted: c.cfg.members}}
+	o := &snapshot{cfg: c.cfg, now: c.now(), started: c.started, failures: c.failures, members: &set{key: membersKey, wanted: c.cfg.members}}
 	if err := c.kube.get(ctx, configMaps, c.cfg.name+"-status", &o.status); err != nil {
 		return nil, err
 	}
@@ -129,6 +129,7 @@ func (o *snapshot) attach(c *cluster) {
 			p.members = append(p.members, m)
 		}
 	}
+	strays := false
 	for _, n := range c.nodes {
 		name := cmp.Or(label(n, metasrv.NodeNameLabel), o.datanodes.Name+"-"+label(n, ordinalLabel))
 		if isAnonymous(n) {
@@ -136,9 +137,18 @@ func (o *snapshot) attach(c *cluster) {
 		}
 		if p := o.datanodes.ensureSlot(name); p != nil {
 			p.nodes = append(p.nodes, n)
+		} else if isLive(n) && isAnonymous(n) {
+			strays = true
 		}
 	}
-	c.onlyAnonymous = slices.ContainsFunc(c.nodes, isLiveAndAnonymous) && !slices.ContainsFunc(o.datanodes.slots, (*slot).isHeard)
+	c.hidesPods = strays && !o.datanodes.hasOneUnheardPod()
+}
+
+// hasOneUnheardPod reports whether metasrv hears from all pods but one, and from at least one. So
+// the labels work, unless the revision of that pod has lost them.
+func (s *set) hasOneUnheardPod() bool {
+	unheard := slices.DeleteFunc(slices.Clone(s.active()), (*slot).isHeard)
+	return len(unheard) == 1 && s.replicas() > 1
 }
 
 // shortHost returns the first label of the host in addr. In a pod's DNS name, it is the pod's name.

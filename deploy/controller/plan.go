@@ -100,8 +100,8 @@ func (o *snapshot) recreateClaimless(s *set) step {
 }
 
 func (o *snapshot) awaitPods(s *set) step {
-	if problem := o.firstProblem(s.active()); problem != "" {
-		return wait(problem)
+	if s.problem != "" {
+		return wait(s.problem)
 	}
 	for _, p := range s.slots {
 		switch {
@@ -110,6 +110,8 @@ func (o *snapshot) awaitPods(s *set) step {
 			return wait(o.describeStop(p))
 		case !p.isRegistered():
 			return wait(o.whyUnknown(s, p))
+		case p.nodeProblem() != "":
+			return wait(p.nodeProblem())
 		case s == o.members && !p.members[0].Voter:
 			return wait("pod " + p.name + " is not a voter yet; see: metactl member list")
 		}
@@ -120,7 +122,7 @@ func (o *snapshot) awaitPods(s *set) step {
 func (o *snapshot) awaitMetasrv(s *set) step {
 	switch {
 	case slices.ContainsFunc(s.active(), func(p *slot) bool { return !p.exists() || !p.isReady() && p.fault() != "" || p.isUnreachable() }):
-		return wait(o.unavailable + ", and " + o.firstProblem(s.active()))
+		return wait(o.unavailable + ", and " + s.problem)
 	case s == o.members && o.status.Data[clusterIDKey] != "" && !slices.ContainsFunc(s.active(), (*slot).isReady):
 		return wait(o.unavailable + ". If no member has data, set the chart's restore.from, with a new restore.id; see: metactl status")
 	}

@@ -17,6 +17,10 @@ func (p *slot) exists() bool { return p.pod != nil && p.pod.DeletionTimestamp ==
 
 func (p *slot) isPending() bool { return p.pod == nil || p.pod.Status.Phase == corev1.PodPending }
 
+func (p *slot) isOlderThan(other *slot) bool {
+	return p.pod.CreationTimestamp.Before(&other.pod.CreationTimestamp)
+}
+
 func (p *slot) isReady() bool {
 	return p.exists() && p.condition(corev1.PodReady).Status == corev1.ConditionTrue
 }

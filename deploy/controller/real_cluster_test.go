@@ -100,6 +100,7 @@ func (k *realCluster) controller(flags string) *controller {
 	must(k.t, err)
 	cfg.endpoints = k.endpoints
 	c := newController(cfg, k, dialer{cfg: cfg}, slog.New(slog.NewTextHandler(k.t.Output(), nil)))
+	c.started = time.Time{}
 	c.now = func() time.Time { return k.now }
 	c.probe = func(ctx context.Context, addr string) error {
 		if !slices.Contains(k.endpoints, addr) { // the name of a pod, which no DNS has

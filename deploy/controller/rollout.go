@@ -54,33 +54,38 @@ func (o *snapshot) roll(s *set) step {
 	if reason := o.whyNotRestart(s, p); reason != "" {
 		return wait(fmt.Sprintf("%s is not restarted while %s%s", p.name, reason, o.rollbackHint(s, p)))
 	}
-	return step{text: "restarting pod " + p.name, do: func(ctx context.Context, api clients) error {
-		switch {
-		case s.replicas() == 1:
-			return api.kube.evict(ctx, p.pod)
-		case p.isReady() && slices.ContainsFunc(s.active(), (*slot).isHeld):
-			// The disruption budget counts each held pod as unavailable, and so refuses all evictions.
-			return reserveAndStop(ctx, api, p, func() error { return api.kube.delete(ctx, pods, p.pod) })
-		}
-		return reserveAndStop(ctx, api, p, func() error { return api.kube.evict(ctx, p.pod) })
-	}}
+	next := step{text: "restarting pod " + p.name, do: func(ctx context.Context, api clients) error { return api.kube.evict(ctx, p.pod) }}
+	if s.replicas() == 1 {
+		return next
+	}
+	if p.isReady() && slices.ContainsFunc(s.active(), (*slot).isHeld) {
+		// The disruption budget counts each held pod as unavailable, and so refuses all evictions.
+		next = remove(next.text, pods, p.pod)
+	}
+	next.do = afterReservation(p, next.do)
+	return next
 }
 
-// rollbackHint returns the advice to roll back if a pod has failed since its update, or "".
+// rollbackHint returns the advice to roll back if a pod has kept failing since its update, or "".
 func (o *snapshot) rollbackHint(s *set, next *slot) string {
 	for _, p := range s.updatedSince(next) {
-		if o.isStuck(p) || o.isOutOfService(p) || p.nodeProblem() != "" {
-			return ". If the new revision is bad, roll it back with helm rollback"
+		if !p.isReady() && o.sinceTransition(p) >= unreadyGrace || o.isOutOfService(p) || p.nodeProblem() != "" {
+			return ". If the new revision is bad, choose a good one from helm history, and run helm rollback"
 		}
 	}
 	return ""
+}
+
+func (o *snapshot) membersAreOutdated() bool {
+	m := o.members
+	return !o.owns(m) || !m.isObserved() || slices.ContainsFunc(m.active(), m.isOutdated)
 }
 
 // updatedSince returns the updated pods that are newer than the pod of p. In a rollback, the pods
 // that the bad revision has not reached are older.
 func (s *set) updatedSince(p *slot) []*slot {
 	return slices.DeleteFunc(slices.Clone(s.active()), func(q *slot) bool {
-		return !q.exists() || s.isOutdated(q) || q.pod.CreationTimestamp.Before(&p.pod.CreationTimestamp)
+		return !q.exists() || s.isOutdated(q) || q.isOlderThan(p)
 	})
 }
 
@@ -94,19 +99,27 @@ func (o *snapshot) nextOutdated(s *set) (next *slot) {
 	return next
 }
 
-// restartOrder is lower for pods that restart earlier. Among equals, the highest ordinal is first.
+// Outdated pods restart in this order. Among equals, the highest ordinal is first.
+const (
+	orderStuck = iota
+	orderFaulty
+	orderOrdinary
+	orderLeader
+	orderHeld
+)
+
 func (o *snapshot) restartOrder(p *slot) int {
 	switch {
 	case o.isStuck(p):
-		return 0
+		return orderStuck
 	case p.nodeProblem() != "":
-		return 1
+		return orderFaulty
 	case p.isHeld():
-		return 4
+		return orderHeld
 	case slices.ContainsFunc(p.members, (*metasrvpb.Member).GetLeader):
-		return 3
+		return orderLeader
 	}
-	return 2
+	return orderOrdinary
 }
 
 func (o *snapshot) whyNotRestart(s *set, p *slot) string {
@@ -116,17 +129,15 @@ func (o *snapshot) whyNotRestart(s *set, p *slot) string {
 		return problem
 	}
 	for _, q := range s.updatedSince(p) {
-		if problem := q.nodeProblem(); problem != "" && p.nodeProblem() == "" {
+		if problem := q.nodeProblem(); problem != "" {
 			return problem
 		}
 	}
-	if m := o.members; s != m {
-		if problem := o.firstProblem(m.active()); problem != "" {
-			return problem
-		}
-		if !o.owns(m) || !m.isObserved() || slices.ContainsFunc(m.active(), m.isOutdated) {
-			return "members are outdated"
-		}
+	if s != o.members && o.members.problem != "" {
+		return o.members.problem
+	}
+	if s != o.members && o.membersAreOutdated() {
+		return "members are outdated"
 	}
 	if s.replicas() < s.wanted || s == o.members && s.leaving() != nil {
 		return "the number of pods changes"
@@ -154,21 +165,24 @@ func (o *snapshot) blockingHold(s *set, p, q *slot) string {
 	return cmp.Or(reason, q.heldBecause())
 }
 
-func reserveAndStop(ctx context.Context, api clients, p *slot, stop func() error) error {
-	nodes, members := p.ids()
-	reserved, err := api.metasrv.ReserveStop(ctx, &metasrvpb.ReserveStopRequest{
-		NodeIds: nodes, MemberIds: members, Holder: program, DurationMs: uint64(reservationTime.Milliseconds()),
-	})
-	if err != nil {
+// afterReservation returns an action that stops p only if metasrv has reserved the stop.
+func afterReservation(p *slot, stop action) action {
+	return func(ctx context.Context, api clients) error {
+		nodes, members := p.ids()
+		reserved, err := api.metasrv.ReserveStop(ctx, &metasrvpb.ReserveStopRequest{
+			NodeIds: nodes, MemberIds: members, Holder: program, DurationMs: uint64(reservationTime.Milliseconds()),
+		})
+		if err != nil {
+			return err
+		}
+		if !reserved.GetVerdict().GetOk() {
+			return errors.New(refusal(reserved.GetVerdict()))
+		}
+		err = stop(ctx, api)
+		if apierrors.IsTooManyRequests(err) { // a disruption budget has refused, so the pod stays
+			_, releaseErr := api.metasrv.ReleaseStop(ctx, &metasrvpb.ReleaseStopRequest{NodeIds: nodes, MemberIds: members, Holder: program})
+			return errors.Join(err, releaseErr)
+		}
 		return err
 	}
-	if !reserved.GetVerdict().GetOk() {
-		return errors.New(refusal(reserved.GetVerdict()))
-	}
-	err = stop()
-	if apierrors.IsTooManyRequests(err) { // a disruption budget has refused, so the pod stays
-		_, releaseErr := api.metasrv.ReleaseStop(ctx, &metasrvpb.ReleaseStopRequest{NodeIds: nodes, MemberIds: members, Holder: program})
-		return errors.Join(err, releaseErr)
-	}
-	return err
 }

@@ -23,7 +23,7 @@ const (
 	heldKey         = "metasrv.io/held"
 	heldBecauseKey  = "metasrv.io/held-because"
 	failingSinceKey = "metasrv.io/failing-since"
-	brokenKey       = "metasrv.io/broken"
+	outOfServiceKey = "metasrv.io/out-of-service"
 	volumeGrowsKey  = "metasrv.io/volume-grows"
 	volumeSizeKey   = "metasrv.io/volume-size"
 )
@@ -54,6 +54,9 @@ type snapshot struct {
 	// cluster is nil if the recorded cluster has not responded. Then unavailable says why.
 	cluster     *cluster
 	unavailable string
+	// started is the start of this process, and probed is set if it has called the ready members.
+	started time.Time
+	probed  bool
 }
 
 func (o *snapshot) sets() []*set {
@@ -76,8 +79,8 @@ type cluster struct {
 	// quarantined and procedures are read only while a datanode is removed or replaced.
 	quarantined bool
 	procedures  []*metasrvpb.Procedure
-	// onlyAnonymous is set if datanodes work, but none can be assigned to its pod.
-	onlyAnonymous bool
+	// hidesPods is set if any pod without a node may have one of the live nodes without labels.
+	hidesPods bool
 }
 
 // set is a StatefulSet with its pods and claims.
@@ -89,6 +92,8 @@ type set struct {
 	wanted, extra int
 	// slots is indexed by ordinal. It covers the replicas, and each pod and claim beyond them.
 	slots []*slot
+	// problem is the result of firstProblem for the active slots. It is the last observation.
+	problem string
 }
 
 // slot is all that belongs to one ordinal of a set. Each part may be missing.

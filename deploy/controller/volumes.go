@@ -57,13 +57,15 @@ func (o *snapshot) growVolumes(s *set) (next step) {
 		case claim.Spec.Resources.Requests.Storage().Cmp(size) < 0:
 			spec := &specPatch{Resources: &corev1.VolumeResourceRequirements{Requests: corev1.ResourceList{corev1.ResourceStorage: size}}}
 			text := fmt.Sprintf("growing the claim %s to %s", claim.Name, &size)
-			next = firstOf(next, o.yieldOnFailure(change(text, claims, claim, patch{Spec: spec})))
+			// The other claims wait for this one, so a refusal has one backoff for the whole set.
+			next = o.yieldOnFailure(change(text, claims, claim, patch{Spec: spec}))
+			next.optional = !grown // claims of an earlier install may be in a class that can't grow
+			return next
 		case claim.Status.Capacity.Storage().Cmp(size) < 0:
 			reason := fmt.Sprintf("the claim %s has not grown to %s yet; see: kubectl -n %s describe pvc %[1]s", claim.Name, &size, o.cfg.namespace)
 			next = firstOf(next, wait(reason))
 		}
 	}
-	// Claims of an earlier install may be smaller than the template, in a class that can't grow.
 	next.optional = !grown
 	return next
 }

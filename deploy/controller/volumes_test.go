@@ -105,3 +105,24 @@ func TestPodRestartsOnceForAFileSystemThatGrowsOffline(t *testing.T) {
 	w.run(200)
 	w.wantLosses("evict x-2")
 }
+
+func TestRefusedGrowthDoesNotStarveAdvice(t *testing.T) {
+	w := newWorld(t)
+	w.cfg.datanodes = 5
+	w.autoscale()
+	w.settle()
+	w.growErr = errors.New("the storageclass must support resize")
+	w.setVolumeSize(datanodeSet, "20Gi")
+	c := w.controller()
+	d := w.propose(kindAdd)
+	before := w.replicas(datanodeSet)
+	for range 200 { // 5 claims with rounds of 15 s are like 30 claims with rounds of 2 s
+		c.round(t.Context())
+		w.tick()
+		w.tick()
+		w.tick()
+	}
+	if w.replicas(datanodeSet) == before {
+		t.Errorf("the advice is still %v after 50 minutes; %d events", d.State, len(w.events))
+	}
+}

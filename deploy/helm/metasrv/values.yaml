@@ -20,6 +20,9 @@ commonLabels: {}
 # Whether the controller copies the label topology.kubernetes.io/zone from machines to their pods.
 # Kubernetes does that itself from 1.35 on. It needs a ClusterRole that reads Nodes.
 copyZones: false
+# The image of metasrv in which pods wait for that label, as REPOSITORY:TAG. By default it is
+# "image", so a new tag of the members also restarts the datanodes and frontends.
+copyZonesImage: ""
 
 # "strict" blocks evictions whenever metasrv says that a pod must not stop, by a budget with
 # maxUnavailable 0. "simple" only keeps evictions to one pod at a time, and suits AKS.
@@ -43,11 +46,11 @@ securityContext:
   capabilities: {drop: [ALL]}
 
 # Settings of the whole cluster. The controller undoes changes by "metactl config set", unless the
-# value here is empty or 0.
+# value here is empty, or the number 0.
 cluster:
   # A quarter of the members' memory limit, or none.
   stateQuota: 512MiB
-  # How long a dropped table can be brought back.
+  # How long a dropped table can be brought back. 0s makes drops final.
   dropRetention: 24h
   # 2 is recommended for production. It needs three datanodes, and tables with three replicas.
   # 1 undoes it.

@@ -53,15 +53,16 @@ func rollOutWrongAddress(t *testing.T, r *release) {
 	if err := r.evict("metasrv-datanodes-1"); err == nil {
 		t.Fatal("a working pod was evicted")
 	}
-	if err := r.evict("metasrv-datanodes-2"); err != nil {
+	r.awaitOutput(t, "metasrv-datanodes-2", "get", "pods", "--selector=metasrv.io/out-of-service")
+	if _, err := r.pipeToKubectl(eviction("metasrv-datanodes-2"), "create", "--raw", r.evictionPath("metasrv-datanodes-2")+"?dryRun=All", "-f", "-"); err != nil {
 		t.Errorf("the pod that does no work can't be evicted: %v", err)
 	}
 	r.awaitOutput(t, "restarting pod metasrv-datanodes-2", "events", "--for", "statefulset/metasrv-datanodes")
 	controller := r.kubectl(t, "get", "pods", selector("controller"), "-o", "jsonpath={.items[0].metadata.name}")
 	r.awaitOutput(t, `metasrv_controller_pods{set="datanodes",state="outdated"} 2`,
 		"get", "--raw", "/api/v1/namespaces/"+r.namespace+"/pods/"+controller+":8080/proxy/metrics")
-	r.awaitOutput(t, "is ready, but", "get", "configmap", "metasrv-status", "-o", "jsonpath={.data.datanodes}")
 	r.endBadRelease(t, spared)
+	r.awaitOutput(t, "replacing the outdated pod metasrv-datanodes-2", "events", "--for", "statefulset/metasrv-datanodes")
 }
 
 // rollOutWrongPort gives a member that votes and is ready, but serves no client.
@@ -99,7 +100,7 @@ func upgradeFromRelease(t *testing.T, r *release) {
 	r.beginBadRelease(t, "members", images+","+badSetting, "is broken")
 	r.restartWorkingMember(t)
 	r.report(t) // writes may have waited for the election
-	r.upgrade(t, "members.settings.election-timeout=null")
+	r.upgrade(t, "members.settings.election-timeout=300ms")
 	if err := r.checkReplaced(t, old); err != nil {
 		t.Fatal(err)
 	}

@@ -19,9 +19,16 @@ func rollOut(t *testing.T, r *release) {
 	r.wantSize(t, 3, 3)
 }
 
+func eviction(pod string) string {
+	return fmt.Sprintf(`{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": %q}}`, pod)
+}
+
+func (r *release) evictionPath(pod string) string {
+	return "/api/v1/namespaces/" + r.namespace + "/pods/" + pod + "/eviction"
+}
+
 func (r *release) evict(pod string) error {
-	eviction := fmt.Sprintf(`{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": %q}}`, pod)
-	_, err := r.pipeToKubectl(eviction, "create", "--raw", "/api/v1/namespaces/"+r.namespace+"/pods/"+pod+"/eviction", "-f", "-")
+	_, err := r.pipeToKubectl(eviction(pod), "create", "--raw", r.evictionPath(pod), "-f", "-")
 	return err
 }
 

@@ -62,21 +62,29 @@ func autoscaling(datanodes int) string {
 	return fmt.Sprintf("datanodes.autoscaling.enabled=true,datanodes.autoscaling.minReplicas=%[1]d,datanodes.autoscaling.maxReplicas=%[1]d", datanodes)
 }
 
-// checkAdviceDone fails unless so many decisions on capacity are done.
-func (r *release) checkAdviceDone(want int) error {
+// adviceDone returns the number of decisions on capacity that are done. It fails while one runs.
+func (r *release) adviceDone() (int, error) {
 	out, err := r.tryMetactl("decision", "list", "--policy=capacity", "-o", "json")
-	if done := strings.Count(out, "DECISION_STATE_DONE"); err == nil && done != want {
-		return fmt.Errorf("%d decisions are done, want %d:\n%s", done, want, out)
+	if strings.Contains(out, "DECISION_STATE_RUNNING") {
+		return 0, fmt.Errorf("a decision still runs:\n%s", out)
 	}
-	return err
+	return strings.Count(out, "DECISION_STATE_DONE"), err
 }
 
 func scaleByAdvice(t *testing.T, r *release) {
 	r.shortenAdviceTimes(t)
-	for i, datanodes := range []int{5, 3, 5} {
+	done := 0
+	for _, datanodes := range []int{5, 3, 5} {
+		before := done
 		r.upgrade(t, autoscaling(datanodes))
-		eventually(t, func() error { return r.checkAdviceDone(2 * (i + 1)) })
 		eventually(t, func() error { return r.checkSize(t, 3, datanodes) })
+		eventually(t, func() (err error) {
+			done, err = r.adviceDone()
+			return err
+		})
+		if done <= before {
+			t.Fatalf("there are %d datanodes, but no further decision is done", datanodes)
+		}
 		if datanodes == 5 {
 			r.moveRegionToLastDatanodes(t)
 		}

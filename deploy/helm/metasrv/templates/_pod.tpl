@@ -82,10 +82,10 @@ spec:
 {{- define "metasrv.zoneWait" -}}
 container:
   name: await-zone
-  image: {{ include "metasrv.image" (list . .Values.image) | quote }}
+  image: {{ .Values.copyZonesImage | default (include "metasrv.image" (list . .Values.image)) | quote }}
   imagePullPolicy: {{ .Values.imagePullPolicy }}
   command: [metasrv-controller, await-zone, /etc/metasrv-pod/labels]
-  resources: {{ toJson .Values.controller.resources }}
+  resources: {requests: {cpu: 10m, memory: 32Mi}, limits: {cpu: 500m, memory: 128Mi}}
   volumeMounts: [{name: pod-labels, mountPath: /etc/metasrv-pod}]
 volume:
   name: pod-labels

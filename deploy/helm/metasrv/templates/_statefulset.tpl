@@ -66,7 +66,7 @@ spec:
   selector:
     matchLabels: {{ $selector }}
     matchExpressions:
-      - {key: metasrv.io/broken, operator: DoesNotExist}
+      - {key: metasrv.io/out-of-service, operator: DoesNotExist}
       {{- if $strict }}
       - {key: metasrv.io/held, operator: {{ ternary "Exists" "DoesNotExist" $held }}}
       {{- end }}

@@ -9,7 +9,7 @@
 
 {{/*
 The names that the release's members and datanodes may have, with commas. A scale-in and a rollback
-need the pods above the wanted number.
+need the pods above the wanted number. For very many datanodes it is empty, which allows all names.
 */}}
 {{- define "metasrv.podNames" -}}
 {{- $name := include "metasrv.name" . }}
@@ -18,7 +18,7 @@ need the pods above the wanted number.
 {{- if $datanodes.enabled }}
 {{- $set := printf "%s-datanodes" $name }}
 {{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace $set | dig "spec" "replicas" 0 }}
-{{- $_ := set $limits $set (max 64 (mul 2 (max $datanodes.replicas $datanodes.autoscaling.maxReplicas $installed))) }}
+{{- $_ := set $limits $set (max 128 (mul 2 (max $datanodes.replicas $datanodes.autoscaling.maxReplicas $installed))) }}
 {{- end }}
 {{- $names := list }}
 {{- range $set, $limit := $limits }}
@@ -26,7 +26,7 @@ need the pods above the wanted number.
 {{- $names = append $names (printf "%s-%d" $set .) }}
 {{- end }}
 {{- end }}
-{{- join "," $names }}
+{{- if le (len $names) 600 }}{{ join "," $names }}{{ end }}
 {{- end }}
 
 {{- define "metasrv.controllerContainer" -}}
@@ -116,7 +116,7 @@ rules:
   {{- $pods := include "metasrv.podNames" . }}
   - {apiGroups: [""], resources: [pods], resourceNames: [{{ $pods }}], verbs: [patch, delete]}
   - {apiGroups: [""], resources: [pods/eviction], resourceNames: [{{ $pods }}], verbs: [create]}
-  - {apiGroups: [""], resources: [persistentvolumeclaims], resourceNames: [data-{{ replace "," ",data-" $pods }}], verbs: [patch, delete]}
+  - {apiGroups: [""], resources: [persistentvolumeclaims], resourceNames: [{{ regexReplaceAll "[^,]+" $pods "data-$0" }}], verbs: [patch, delete]}
   # Kubernetes can't limit these verbs to names.
   - {apiGroups: [""], resources: [pods, persistentvolumeclaims], verbs: [list]}
   - {apiGroups: [""], resources: [persistentvolumeclaims, events], verbs: [create]}

@@ -28,7 +28,9 @@ apply must leave it out once the autoscaler owns it, while other ways of applyin
 {{- range (lookup "autoscaling/v2" "HorizontalPodAutoscaler" .Release.Namespace "").items }}
 {{- if and (eq .spec.scaleTargetRef.kind "Deployment") (eq .spec.scaleTargetRef.name $name) }}
 {{- $owners := toJson $installed.metadata.managedFields }}
-{{- $replicas = ternary nil $installed.spec.replicas (and (contains `"operation":"Apply"` $owners) (contains `"subresource":"scale"` $owners)) }}
+{{- $serverSide := contains `"operation":"Apply"` $owners }}
+{{- $hasScaled := contains `"subresource":"scale"` $owners }}
+{{- $replicas = ternary nil $installed.spec.replicas (and $serverSide $hasScaled) }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -15,7 +15,8 @@ import (
 // probe must pass while metasrv is down, and a member's probe doesn't use the gRPC port.
 
 // probeMembers calls each ready member at its gRPC address, and records the failures.
-func (o *snapshot) probeMembers(ctx context.Context, probe func(ctx context.Context, addr string) error) {
+func (c *controller) probeMembers(ctx context.Context, o *snapshot) {
+	o.probed = true
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
 	var probes sync.WaitGroup
@@ -25,7 +26,8 @@ func (o *snapshot) probeMembers(ctx context.Context, probe func(ctx context.Cont
 		}
 		probes.Go(func() {
 			addr := o.grpcAddr(p)
-			if probe(ctx, addr) != nil {
+			if err := c.probe(ctx, addr); err != nil {
+				c.log.Warn("a ready member doesn't respond", "address", addr, "error", err)
 				p.unreachableAt = addr
 			}
 		})
@@ -80,7 +82,7 @@ func (o *snapshot) whyFailing(p *slot) string {
 		return fmt.Sprintf("metasrv gets no heartbeats from its node %d", p.nodes[0].Peer.Id)
 	case slices.Contains(o.members.slots, p):
 		return "it is not a member"
-	case o.cluster.onlyAnonymous:
+	case o.cluster.hidesPods:
 		return ""
 	}
 	return fmt.Sprintf("no node has the label name=%s or ordinal=%d. It may not reach metasrv", p.name, p.ordinal)
@@ -89,7 +91,7 @@ func (o *snapshot) whyFailing(p *slot) string {
 // isLeaderHidden reports whether the controller finds no metasrv leader, although each ready member
 // responds. A ready member has a leader, so any of the members may be the cause.
 func (o *snapshot) isLeaderHidden() bool {
-	return o.clusterID == "" && !slices.ContainsFunc(o.members.slots, (*slot).isUnreachable)
+	return o.probed && o.clusterID == "" && !slices.ContainsFunc(o.members.slots, (*slot).isUnreachable)
 }
 
 func (p *slot) isUnreachable() bool { return p.unreachableAt != "" }
@@ -106,51 +108,58 @@ func (o *snapshot) failingSince(p *slot) string {
 	return o.now.UTC().Format(time.RFC3339)
 }
 
-// isOutOfService reports whether a ready pod has been failing for more than a moment.
+// isOutOfService reports whether this process has seen a ready pod fail for more than a moment. A
+// node must also count as down.
 func (o *snapshot) isOutOfService(p *slot) bool {
 	since, err := time.Parse(time.RFC3339, o.failingSince(p))
-	return err == nil && o.now.Sub(since) >= unreadyGrace
+	if err != nil || min(o.now.Sub(since), o.now.Sub(o.started)) < unreadyGrace {
+		return false
+	}
+	return !slices.ContainsFunc(p.nodes, func(n *metasrvpb.Node) bool { return !isDown(n) })
 }
 
-// mayVote reports whether p is a member's pod that the quorum may count on.
-func (o *snapshot) mayVote(s *set, p *slot) bool {
-	return s == o.members && p.exists() && (p.isHeard() || o.cluster == nil && p.isReady())
+// votes reports whether the quorum counts on the pod of p. Without metasrv, a ready pod may vote.
+func (o *snapshot) votes(p *slot) bool {
+	if o.cluster == nil {
+		return slices.Contains(o.members.slots, p) && p.isReady()
+	}
+	return p.exists() && slices.ContainsFunc(p.members, func(m *metasrvpb.Member) bool { return m.Voter && responds(m) })
 }
 
-// isDispensable reports whether a ready pod may be evicted, because it is out of service. If no pod
+// mayEvictReady reports whether a ready pod may be evicted, because it is out of service. If no pod
 // works, the fault is probably metasrv's, and the datanodes may still serve their regions.
-func (o *snapshot) isDispensable(s *set, p *slot) bool {
-	return o.isOutOfService(p) && !o.mayVote(s, p) && slices.ContainsFunc(s.active(), (*slot).works)
+func (o *snapshot) mayEvictReady(s *set, p *slot) bool {
+	return o.isOutOfService(p) && !o.votes(p) && slices.ContainsFunc(s.active(), (*slot).works)
 }
 
 // replaceOutOfService deletes one outdated pod that is out of service. Such a pod may only be cut
-// off from metasrv, and still serve. So the next one follows only if the replacement has helped.
+// off from metasrv, and still serve. So the next one follows only if the replacement works.
 func (o *snapshot) replaceOutOfService(s *set) step {
-	if slices.ContainsFunc(s.active(), func(p *slot) bool { return !p.exists() && !o.ignoresDeletion(p) }) {
+	p := o.newestOutOfService(s)
+	isRestarting := func(q *slot) bool { return !q.exists() && !o.ignoresDeletion(q) }
+	lacksVote := func(q *slot) bool { return q != p && !o.votes(q) }
+	switch {
+	case p == nil, slices.ContainsFunc(s.active(), isRestarting), o.firstProblem(s.updatedSince(p)) != "":
+		return step{}
+	case s != o.members && o.membersAreOutdated(): // they may be the cause
+		return step{}
+	case o.votes(p) && slices.ContainsFunc(s.active(), lacksVote):
 		return step{}
 	}
-	for _, p := range slices.Backward(s.active()) {
-		if s.isOutdated(p) && o.isOutOfService(p) && o.updateMayHelp(s, p) && (!o.mayVote(s, p) || o.othersVote(p)) {
-			return remove("replacing pod "+p.name+", which is outdated and doesn't work", pods, p.pod)
+	next := remove(fmt.Sprintf("replacing the outdated pod %s: %s", p.name, o.whyFailing(p)), pods, p.pod)
+	if o.votes(p) && o.cluster != nil && s.replicas() >= 3 {
+		next.do = afterReservation(p, next.do)
+	}
+	return next
+}
+
+// newestOutOfService returns the newest outdated pod that is out of service, or nil. If several
+// fail together, that pod is the most likely cause.
+func (o *snapshot) newestOutOfService(s *set) (newest *slot) {
+	for _, p := range s.active() {
+		if s.isOutdated(p) && o.isOutOfService(p) && (newest == nil || !p.isOlderThan(newest)) {
+			newest = p
 		}
 	}
-	return step{}
+	return newest
 }
-
-// updateMayHelp reports whether the pods that were updated after p had started do better than p.
-func (o *snapshot) updateMayHelp(s *set, p *slot) bool {
-	updated := s.updatedSince(p)
-	for _, q := range updated {
-		isStarting := !q.isReady() && !o.isStuck(q)
-		if isStarting || o.whyFailing(q) != "" {
-			return false
-		}
-	}
-	return len(updated) == 0 || slices.ContainsFunc(updated, func(q *slot) bool { return !o.isBroken(q) })
-}
-
-func (o *snapshot) othersVote(p *slot) bool {
-	return !slices.ContainsFunc(o.members.active(), func(q *slot) bool { return q != p && !o.mayVote(o.members, q) })
-}
-
-func isLiveAndAnonymous(n *metasrvpb.Node) bool { return isLive(n) && isAnonymous(n) }
