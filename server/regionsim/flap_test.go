@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	"github.com/metasrv/metasrv/internal/health"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -97,6 +98,7 @@ func (c *scenario) startProbation(nodes ...*datanode) outage {
 }
 
 func TestFlappingZoneStopsStallingTheOthers(t *testing.T) {
+	suite.Simulation(t)
 	for _, seconds := range [][2]time.Duration{{3, 6}, {2, 4}, {5, 15}, {10, 30}} {
 		away, period := seconds[0]*time.Second, seconds[1]*time.Second
 		t.Run(fmt.Sprint(away, " of ", period), func(t *testing.T) {

@@ -123,6 +123,7 @@ func TestRegionThatRefusesWritesIsCopiedFirst(t *testing.T) {
 }
 
 func TestSnapshotWithoutRoomIsNotSent(t *testing.T) {
+	suite.Simulation(t)
 	const diskBytes, stateBytes = 100 << 20, 1 << 20
 	simulateDisks(t, 1, func(t *testing.T, c *diskCluster) {
 		c.growStates("t", stateBytes)
@@ -201,6 +202,7 @@ func TestReplicaWithoutRoomIsMovedWithinAMinute(t *testing.T) {
 }
 
 func TestRetriesOfSnapshotsPauseForTheWholeNode(t *testing.T) {
+	suite.Simulation(t)
 	const regions, loadTime, watched = 16, 10 * time.Second, 10 * time.Minute
 	simulateDisksOn(t, true, regions, func(t *testing.T, c *diskCluster) {
 		n := c.nodes[2]

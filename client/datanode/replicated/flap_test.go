@@ -10,6 +10,7 @@ import (
 
 	"github.com/metasrv/metasrv/client/frontend"
 	"github.com/metasrv/metasrv/internal/devtools/membertest"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	"github.com/metasrv/metasrv/internal/devtools/testwait"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
@@ -118,6 +119,7 @@ func forEachLayout(t *testing.T, test func(t *testing.T, c *cluster, maxStall ti
 }
 
 func TestWritesResumeWithoutTheZoneOfTheMetasrvLeader(t *testing.T) {
+	suite.Simulation(t)
 	forEachLayout(t, func(t *testing.T, c *cluster, maxStall time.Duration) {
 		slowest := c.underLoad(200*time.Millisecond, func() { c.flapLastZone(12*time.Second, 12*time.Second, 1) })
 		t.Log("the slowest write took", slowest)
@@ -128,6 +130,7 @@ func TestWritesResumeWithoutTheZoneOfTheMetasrvLeader(t *testing.T) {
 }
 
 func TestWritesStopWaitingForAFlappingZone(t *testing.T) {
+	suite.Simulation(t)
 	forEachLayout(t, func(t *testing.T, c *cluster, maxStall time.Duration) {
 		first := c.underLoad(200*time.Millisecond, func() { c.flapLastZone(3*time.Second, 6*time.Second, 5) })
 		if first > maxStall {
