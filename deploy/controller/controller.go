@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -116,7 +117,7 @@ func (c *controller) reconcile(ctx context.Context, api clients, o *snapshot, s 
 	}
 	o.checkStops(ctx, api.metasrv, s)
 	out := c.take(ctx, api, o.plan(s))
-	for _, mark := range o.planMarks(s) {
+	for _, mark := range slices.Concat(o.planMarks(s), o.recordStorage(s)) {
 		c.take(ctx, api, mark)
 	}
 	if s == o.members {
@@ -163,7 +164,7 @@ func (c *controller) take(ctx context.Context, api clients, s step) outcome {
 		c.log.Info("skipped a step, because its object has changed", "step", s.text)
 	case err != nil:
 		c.log.Warn("a step failed", "step", s.text, "error", err)
-		out.status = fmt.Sprintf("%s%s failed: %v", waitPrefix, s.text, err)
+		out.status = fmt.Sprintf("%s%s failed: %v%s", waitPrefix, s.text, err, s.remedy)
 		out.result = stepFailed
 		c.failures[s.text] = failure{out.status, c.now(), min(2*last.backoff+time.Second, maxBackoff)}
 	default:

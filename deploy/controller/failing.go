@@ -54,8 +54,11 @@ func (p *slot) isHeard() bool {
 // works reports whether p is known to work.
 func (p *slot) works() bool { return p.exists() && p.isHeard() && !p.isUnreachable() }
 
-// nodeProblem returns what metasrv finds wrong with a live node of p, or "".
-func (p *slot) nodeProblem() string {
+// nodeProblem returns what is wrong with a live node of p, or "".
+func (o *snapshot) nodeProblem(p *slot) string {
+	if p.hasLeftItsStorage() {
+		return o.describeLeftStorage(p)
+	}
 	for _, n := range p.nodes {
 		if isLive(n) && n.Problem != "" {
 			return fmt.Sprintf("%s has a problem: %s; see: metactl node get %d", describeNode(p, n), n.Problem, n.Peer.Id)

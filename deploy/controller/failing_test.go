@@ -216,7 +216,9 @@ func TestControllerWithoutItsCertificateDeletesNoMember(t *testing.T) {
 	w.upgrade(memberSet, "v2")
 	for range 30 {
 		c := w.controller()
-		c.dial = func(context.Context) (metasrvClient, error) { return metasrvClient{}, errors.New("the Secret lacks tls.crt") }
+		c.dial = func(context.Context) (metasrvClient, error) {
+			return metasrvClient{}, errors.New("the Secret lacks tls.crt")
+		}
 		c.round(t.Context())
 		w.tick()
 	}

@@ -45,7 +45,7 @@ func (d dialer) dial(ctx context.Context) (metasrvClient, error) {
 	return metasrvClient{c.Cluster(), c.Maintenance(), c.Scheduler(), c}, nil
 }
 
-// probe returns an error unless a member responds at addr. It uses the certificate of the last dial.
+// probe returns an error unless a member responds at addr. It uses the last dial's certificate.
 func (d dialer) probe(ctx context.Context, addr string) error {
 	c, err := d.newClient([]string{addr})
 	if err != nil {

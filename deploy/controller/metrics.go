@@ -53,7 +53,7 @@ func (m *metrics) observeSet(o *snapshot, s *set, result stepResult, waited time
 	m.waiting.WithLabelValues(s.key).Set(waited.Seconds())
 	m.pods.WithLabelValues(s.key, "wanted").Set(float64(s.wanted))
 	for state, isIn := range map[string]func(*slot) bool{
-		"working":  func(p *slot) bool { return o.problem(p)+p.nodeProblem() == "" },
+		"working":  func(p *slot) bool { return o.problem(p)+o.nodeProblem(p) == "" },
 		"outdated": s.isOutdated,
 		"held":     func(p *slot) bool { return p.exists() && p.isHeld() },
 	} {

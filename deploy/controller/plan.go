@@ -110,8 +110,8 @@ func (o *snapshot) awaitPods(s *set) step {
 			return wait(o.describeStop(p))
 		case !p.isRegistered():
 			return wait(o.whyUnknown(s, p))
-		case p.nodeProblem() != "":
-			return wait(p.nodeProblem())
+		case o.nodeProblem(p) != "":
+			return wait(o.nodeProblem(p))
 		case s == o.members && !p.members[0].Voter:
 			return wait("pod " + p.name + " is not a voter yet; see: metactl member list")
 		}

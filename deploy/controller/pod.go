@@ -86,7 +86,7 @@ func (o *snapshot) problem(p *slot) string {
 	case p.fault() != "":
 		return fmt.Sprintf("pod %s is broken (%s); %s logs %[1]s", p.name, p.fault(), kubectl)
 	}
-	return fmt.Sprintf("pod %s is not ready; %s logs %[1]s", p.name, kubectl)
+	return fmt.Sprintf("pod %s is not ready; %s logs %[1]s, and: metactl status", p.name, kubectl)
 }
 
 // ignoresDeletion reports whether the pod should have stopped. Only its machine can confirm that.

@@ -54,13 +54,17 @@ func TestBadRevisionStopsAtOnePodAndIsUndone(t *testing.T) {
 		w.fixedIDs = rapid.Bool().Draw(t, "fixed ids")
 		w.settle()
 		set := rapid.SampledFrom([]string{memberSet, datanodeSet}).Draw(t, "set")
-		for _, revision := range rapid.SliceOfN(rapid.SampledFrom(badRevisions), 1, 3).Draw(t, "attempts") {
+		bad := badRevisions
+		if set == datanodeSet {
+			bad = append(slices.Clone(bad), badFolder)
+		}
+		for _, revision := range rapid.SliceOfN(rapid.SampledFrom(bad), 1, 3).Draw(t, "attempts") {
 			w.upgrade(set, revision)
 			for range rapid.IntRange(1, 80).Draw(t, "rounds") {
 				w.writesLeft = rapid.IntRange(-1, 3).Draw(t, "writes until the kill")
 				w.round()
 				w.tick()
-				if reached := w.podsOf(badRevisions...); len(reached) > 1 {
+				if reached := w.podsOf(bad...); len(reached) > 1 {
 					t.Fatalf("bad revisions have reached %q; status %q", reached, w.status.Data)
 				}
 			}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -69,7 +68,7 @@ func (o *snapshot) roll(s *set) step {
 // rollbackHint returns the advice to roll back if a pod has kept failing since its update, or "".
 func (o *snapshot) rollbackHint(s *set, next *slot) string {
 	for _, p := range s.updatedSince(next) {
-		if !p.isReady() && o.sinceTransition(p) >= unreadyGrace || o.isOutOfService(p) || p.nodeProblem() != "" {
+		if !p.isReady() && o.sinceTransition(p) >= unreadyGrace || o.isOutOfService(p) || o.nodeProblem(p) != "" {
 			return ". If the new revision is bad, choose a good one from helm history, and run helm rollback"
 		}
 	}
@@ -112,7 +111,7 @@ func (o *snapshot) restartOrder(p *slot) int {
 	switch {
 	case o.isStuck(p):
 		return orderStuck
-	case p.nodeProblem() != "":
+	case o.nodeProblem(p) != "":
 		return orderFaulty
 	case p.isHeld():
 		return orderHeld
@@ -129,7 +128,7 @@ func (o *snapshot) whyNotRestart(s *set, p *slot) string {
 		return problem
 	}
 	for _, q := range s.updatedSince(p) {
-		if problem := q.nodeProblem(); problem != "" {
+		if problem := o.nodeProblem(q); problem != "" {
 			return problem
 		}
 	}
@@ -162,7 +161,10 @@ func (o *snapshot) blockingHold(s *set, p, q *slot) string {
 	if !p.isReady() || lasts && q.isRegistered() && q.revision() != p.revision() {
 		return ""
 	}
-	return cmp.Or(reason, q.heldBecause())
+	if reason == "" && q.isHeld() {
+		return "the hold ends in this round"
+	}
+	return reason
 }
 
 // afterReservation returns an action that stops p only if metasrv has reserved the stop.

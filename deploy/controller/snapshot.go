@@ -24,6 +24,7 @@ const (
 	heldBecauseKey  = "metasrv.io/held-because"
 	failingSinceKey = "metasrv.io/failing-since"
 	outOfServiceKey = "metasrv.io/out-of-service"
+	nodeStorageKey  = "metasrv.io/node-storage"
 	volumeGrowsKey  = "metasrv.io/volume-grows"
 	volumeSizeKey   = "metasrv.io/volume-size"
 )

@@ -14,6 +14,8 @@ type step struct {
 	// text is the sentence for the status.
 	text string
 	do   action
+	// remedy ends the status if the action fails.
+	remedy string
 	// optional is set if the set is as wanted even without this step.
 	optional bool
 }

@@ -11,8 +11,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// The claim template of a StatefulSet can't change. So the chart puts the wanted size of the volumes
-// into an annotation, and the controller applies it to the claims.
+// The claim template of a StatefulSet can't change. So the chart puts the wanted size of the
+// volumes into an annotation, and the controller applies it to the claims.
 
 // onlineResizeTime is how long the kubelet gets to grow a mounted file system.
 const onlineResizeTime = 3 * time.Minute
@@ -58,7 +58,9 @@ func (o *snapshot) growVolumes(s *set) (next step) {
 			spec := &specPatch{Resources: &corev1.VolumeResourceRequirements{Requests: corev1.ResourceList{corev1.ResourceStorage: size}}}
 			text := fmt.Sprintf("growing the claim %s to %s", claim.Name, &size)
 			// The other claims wait for this one, so a refusal has one backoff for the whole set.
-			next = o.yieldOnFailure(change(text, claims, claim, patch{Spec: spec}))
+			next = change(text, claims, claim, patch{Spec: spec})
+			next.remedy = ". If the storage class lacks allowVolumeExpansion, set it, or run helm rollback"
+			next = o.yieldOnFailure(next)
 			next.optional = !grown // claims of an earlier install may be in a class that can't grow
 			return next
 		case claim.Status.Capacity.Storage().Cmp(size) < 0:

@@ -35,6 +35,8 @@ const (
 	badAddress = "bad-address"
 	// hangsSoon works for a moment, and then stays ready without working.
 	hangsSoon = "hangs-soon"
+	// badFolder keeps the data of a datanode outside its volume.
+	badFolder = "bad-folder"
 	// badPort gets ready and is heard. A member then serves no gRPC, and a datanode has a problem.
 	badPort = "bad-port"
 )
@@ -196,6 +198,10 @@ func (w *world) serve(set string, ordinal int) {
 		w.nodes[name] = &metasrvpb.Node{Peer: &metasrvpb.Peer{Id: uint64(id)}, Info: info, Stat: &metasrvpb.NodeStat{}}
 	}
 	w.nodes[name].State = live
+	w.nodes[name].Info.StorageUuid = string(w.claims[name].UID)
+	if w.pods[name].Labels[appsv1.StatefulSetRevisionLabel] == badFolder {
+		w.nodes[name].Info.StorageUuid = string(w.pods[name].UID)
+	}
 	if hasBadPort {
 		w.nodes[name].Problem = unreachedByPeers
 	}

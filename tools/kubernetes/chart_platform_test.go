@@ -37,13 +37,16 @@ func variables(pod corev1.PodTemplateSpec) map[string]string {
 
 func TestChartKeepsTheSettingsInThePodTemplate(t *testing.T) {
 	pod := podOf(t, render(t, "--set", allOptions, "--set", "members.settings.audit-log=/var/lib/metasrv/$(A),members.settings.log-level=debug",
-		"--set", "members.settings.zone=b,members.env[0].name=METASRV_LOG_LEVEL,members.env[0].value=trace"), "metasrv")
+		"--set", "members.settings.zone=b,members.env[0].name=METASRV_LOG_LEVEL,members.env[0].value=trace",
+		"--set", "members.env[1].name=METASRV_ADVERTISE_GRPC_ADDR,members.env[1].value=mine:3002"), "metasrv")
 	container := pod.Spec.Containers[0]
 	got := variables(pod)
 	if len(got) != len(container.Env) {
 		t.Errorf("server-side apply refuses a name that occurs twice: %v", container.Env)
 	}
-	for name, want := range map[string]string{"METASRV_AUDIT_LOG": "/var/lib/metasrv/$$(A)", "METASRV_LOG_LEVEL": "trace", "METASRV_ZONE": "b"} {
+	for name, want := range map[string]string{
+		"METASRV_AUDIT_LOG": "/var/lib/metasrv/$$(A)", "METASRV_LOG_LEVEL": "trace", "METASRV_ZONE": "b", "METASRV_ADVERTISE_GRPC_ADDR": "mine:3002",
+	} {
 		if got[name] != want {
 			t.Errorf("%s is %q, want %q", name, got[name], want)
 		}
@@ -124,6 +127,7 @@ func TestChartTakesTheSpellingsOfMetactl(t *testing.T) {
 		"controller.interval=0.5 seconds":         "--interval=500ms",
 		"controller.interval=250 milliseconds":    "--interval=250ms",
 		"cluster.stateQuota=1.5 gib":              "--state-quota=1.5gib",
+		"members.resources.limits.memory=4GiB":    `"memory":"4Gi"`,
 		"cluster.stateQuota=none":                 "--state-quota=none",
 		"backup.interval=2 hours":                 "value: 7200s",
 		"monitoring.interval=1.5m":                "interval: 90s",
@@ -141,7 +145,9 @@ func TestChartTakesTheSpellingsOfMetactl(t *testing.T) {
 }
 
 func TestChartWarnsAboutAnUnquotedTag(t *testing.T) {
-	render(t) // skips without helm
+	if out, err := helmTemplate(t, "--set-json", "image.tag=1.10"); err == nil || !strings.Contains(out, "put it in quotes") {
+		t.Errorf("the tag 1.10 gives %v: %.300s", err, out)
+	}
 	for tag, warns := range map[string]bool{"1.0": true, `"1.0"`: false} {
 		file := filepath.Join(t.TempDir(), "values.yaml")
 		if err := os.WriteFile(file, []byte("image: {tag: "+tag+"}"), 0o600); err != nil {

@@ -14,7 +14,7 @@ image:
 imagePullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# Labels for all objects and pods.
+# Labels for all objects and pods, but not for the claims, whose template can't change.
 commonLabels: {}
 
 # Whether the controller copies the label topology.kubernetes.io/zone from machines to their pods.
@@ -46,7 +46,7 @@ securityContext:
   capabilities: {drop: [ALL]}
 
 # Settings of the whole cluster. The controller undoes changes by "metactl config set", unless the
-# value here is empty, or the number 0.
+# value here is "", or 0 for minInSyncReplicas.
 cluster:
   # A quarter of the members' memory limit, or none.
   stateQuota: 512MiB
@@ -131,7 +131,8 @@ frontends:
   hosts: []
   livenessProbe: {}
   readinessProbe: {}
-  # A HorizontalPodAutoscaler wins over this number. null leaves the number to it from the start.
+  # A HorizontalPodAutoscaler wins over this number. null leaves the number to it from the start,
+  # and Kubernetes begins with one pod.
   replicas: 2
   antiAffinity: preferred
   terminationGracePeriodSeconds: 60

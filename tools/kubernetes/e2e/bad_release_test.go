@@ -65,6 +65,11 @@ func rollOutWrongAddress(t *testing.T, r *release) {
 	r.awaitOutput(t, "replacing the outdated pod metasrv-datanodes-2", "events", "--for", "statefulset/metasrv-datanodes")
 }
 
+// rollOutWrongFolder gives a datanode that is refilled, and then works outside its volume.
+func rollOutWrongFolder(t *testing.T, r *release) {
+	r.endBadRelease(t, r.beginBadRelease(t, "datanodes", "datanodes.args={--data-dir=/tmp/data}", "doesn't use the data on its volume"))
+}
+
 // rollOutWrongPort gives a member that votes and is ready, but serves no client.
 func rollOutWrongPort(t *testing.T, r *release) {
 	r.endBadRelease(t, r.beginBadRelease(t, "members", "members.settings.grpc-addr=0.0.0.0:3012", "is ready, but its member doesn't respond"))

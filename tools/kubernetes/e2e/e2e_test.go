@@ -47,6 +47,7 @@ func TestController(t *testing.T) {
 	r.play(t,
 		scenario{name: "bad image", run: rollOutBadImage},
 		scenario{name: "datanode that is ready but down", run: rollOutWrongAddress},
+		scenario{name: "datanode outside its volume", run: rollOutWrongFolder},
 		scenario{name: "member without its port", run: rollOutWrongPort},
 		scenario{name: "bad setting and a restart", run: restartBesideBadSetting, disruptive: true},
 		scenario{name: "role of the controller", run: checkControllerRole},

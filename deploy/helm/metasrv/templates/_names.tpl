@@ -53,7 +53,11 @@ http: https
 
 {{/* An image with its tag. It takes the root and the values of the image. */}}
 {{- define "metasrv.image" -}}
-{{ (last .).repository }}:{{ include "metasrv.text" ((last .).tag | default (first .).Chart.AppVersion) }}
+{{- $tag := (last .).tag }}
+{{- if and (kindIs "float64" $tag) (ne $tag (floor $tag)) }}
+{{- fail (printf "the tag %v of the image %s is a number, which loses trailing zeros: put it in quotes" $tag (last .).repository) }}
+{{- end }}
+{{- (last .).repository }}:{{ include "metasrv.text" ((last .).tag | default (first .).Chart.AppVersion) }}
 {{- end }}
 
 {{/* All names of a Service, with commas. It takes the root and the Service's name. */}}

@@ -19,8 +19,16 @@ A pod template. It takes:
 {{- $mounts = append $mounts (dict "name" "tmp" "mountPath" "/tmp") }}
 {{- $volumes = append $volumes (dict "name" "tmp" "emptyDir" dict) }}
 {{- $_ := merge $annotations (dict "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes" "tmp") }}
-{{- else if not (has "TMPDIR" (include "metasrv.envNames" .values.env | splitList " ")) }}
+{{- else }}
 {{- $env = append $env (dict "name" "TMPDIR" "value" "/dev/shm") }}
+{{- end }}
+{{- /* Server-side apply refuses a name that occurs twice. The value's variable wins, unless the chart's is referred to. */}}
+{{- $ownNames := include "metasrv.envNames" .values.env | splitList " " }}
+{{- $allEnv := toJson (list $env .values.env) }}
+{{- range $variable := $env }}
+{{- if and (has .name $ownNames) (not (contains (printf "$(%s)" .name) $allEnv)) }}
+{{- $env = without $env $variable }}
+{{- end }}
 {{- end }}
 {{- if and $all.copyZones (has .component (list "members" "datanodes" "frontends")) }}
 {{- $zone := include "metasrv.zoneWait" .root | fromYaml }}
@@ -65,7 +73,7 @@ spec:
       image: {{ include "metasrv.image" (list .root (.values.image | default $all.image)) | quote }}
       imagePullPolicy: {{ $all.imagePullPolicy }}
       securityContext: {{ toJson $all.securityContext }}
-      resources: {{ toJson .values.resources }}
+      resources: {{ regexReplaceAll `([0-9]) ?([MGT]i?)B"` (toJson .values.resources) `$1$2"` }}
       {{- omit .container "env" "envFrom" "volumeMounts" | toYaml | nindent 6 }}
       env: {{- concat $env (.values.env | default list) | toYaml | nindent 8 }}
       envFrom: {{ concat (.container.envFrom | default list) (.values.envFrom | default list) | toJson }}
