@@ -116,6 +116,11 @@ func (o *snapshot) awaitPods(s *set) step {
 			return wait("pod " + p.name + " is not a voter yet; see: metactl member list")
 		}
 	}
+	for _, p := range s.active() {
+		if reason := o.whyTooNew(s, p); reason != "" { // some faults show only after a while
+			return wait(reason)
+		}
+	}
 	return step{}
 }
 

@@ -39,6 +39,15 @@ func (o *snapshot) sinceTransition(p *slot) time.Duration {
 	return max(0, o.now.Sub(p.condition(corev1.PodReady).LastTransitionTime.Time))
 }
 
+// whyTooNew returns a reason to wait until a ready pod has been ready for minReadySeconds, or "".
+func (o *snapshot) whyTooNew(s *set, p *slot) string {
+	minReady := time.Duration(s.Spec.MinReadySeconds) * time.Second
+	if o.sinceTransition(p) >= minReady {
+		return ""
+	}
+	return fmt.Sprintf("pod %s has been ready for less than %s", p.name, minReady)
+}
+
 // isStuck reports whether the pod is unready for more than a moment.
 func (o *snapshot) isStuck(p *slot) bool {
 	return p.exists() && !p.isReady() && (p.fault() != "" || o.sinceTransition(p) >= unreadyGrace)

@@ -141,10 +141,9 @@ func (o *snapshot) whyNotRestart(s *set, p *slot) string {
 	if s.replicas() < s.wanted || s == o.members && s.leaving() != nil {
 		return "the number of pods changes"
 	}
-	minReady := time.Duration(s.Spec.MinReadySeconds) * time.Second
 	for _, q := range others {
-		if q != p && o.sinceTransition(q) < minReady {
-			return fmt.Sprintf("pod %s has been ready for less than %s", q.name, minReady)
+		if reason := o.whyTooNew(s, q); q != p && reason != "" {
+			return reason
 		}
 		if reason := o.blockingHold(s, p, q); reason != "" {
 			return fmt.Sprintf("pod %s is held: %s", q.name, reason)

@@ -131,3 +131,13 @@ func TestRolloutOfDatanodesWithoutLabels(t *testing.T) {
 	w.settle()
 	w.wantSize(datanodeSet, 3)
 }
+
+func TestControllerIsReadyOnlyAfterMinReadySeconds(t *testing.T) {
+	w := installed(t)
+	w.sets[datanodeSet].Spec.MinReadySeconds = 600
+	w.run(200)
+	w.cfg.datanodes = 4
+	w.run(20)
+	w.wantStatus(datanodesKey, "pod x-datanodes-3 has been ready for less than 10m0s")
+	w.settle()
+}

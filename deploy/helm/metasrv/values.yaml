@@ -73,7 +73,8 @@ members:
   hosts: []
   # "required" never puts two of the pods on one machine. Use it in production.
   antiAffinity: preferred
-  # How long a pod must be ready before a rollout goes on. It must cover the DNS cache.
+  # How long a pod must be ready before a rollout goes on, or "helm --wait" returns. It must cover
+  # the DNS cache.
   minReadySeconds: 30
   terminationGracePeriodSeconds: 60
   # For the Service of clients, and for the Service that names the pods.

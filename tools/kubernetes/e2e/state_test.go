@@ -73,7 +73,8 @@ func (r *release) checkSize(t *testing.T, members, datanodes int) error {
 		if err != nil {
 			return err
 		}
-		if strings.Count(out, list.port) != list.want {
+		table, _, _ := strings.Cut(out, "\n\n") // problems follow
+		if strings.Count(table, list.port) != list.want {
 			return fmt.Errorf("want %d addresses with %s in:\n%s", list.want, list.port, out)
 		}
 	}
