@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -26,6 +27,8 @@ type fakeMetasrv struct {
 	grpc.ClientConnInterface
 	t    failer
 	kube *fakeKubernetes
+	// calls serializes the calls, because the controller checks stops concurrently.
+	calls sync.Mutex
 
 	clusterID   uint64
 	quarantined bool
@@ -117,6 +120,8 @@ func (m *fakeMetasrv) verdict(pod string) *metasrvpb.StopVerdict {
 }
 
 func (m *fakeMetasrv) Invoke(_ context.Context, _ string, request, reply any, _ ...grpc.CallOption) error {
+	m.calls.Lock()
+	defer m.calls.Unlock()
 	if !m.servesCalls() {
 		return errors.New("no leader")
 	}
