@@ -31,7 +31,10 @@ func newMetrics() *metrics {
 		failedRounds: with.NewCounter(prometheus.CounterOpts{Name: "round_failures_total", Help: "Rounds in which a request to Kubernetes failed."}),
 		steps:        with.NewCounterVec(prometheus.CounterOpts{Name: "steps_total", Help: "Steps that were taken or have failed."}, []string{"set", "outcome"}),
 		pods:         with.NewGaugeVec(prometheus.GaugeOpts{Name: "pods", Help: "Pods that are wanted, working, outdated or held."}, []string{"set", "state"}),
-		waiting:      with.NewGaugeVec(prometheus.GaugeOpts{Name: "waiting_seconds", Help: "Time since the last step, or 0 if the set is as wanted."}, []string{"set"}),
+		waiting: with.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "waiting_seconds",
+			Help: "Time since the last step, or 0 if the set is as wanted.",
+		}, []string{"set"}),
 	}
 }
 
