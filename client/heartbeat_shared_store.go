@@ -104,7 +104,7 @@ func (t *HeartbeatTask) runStoreTask(ctx context.Context, task *metasrvpb.StoreT
 		}
 		return &metasrvpb.StoreTaskResult{Task: task, Error: "failed: " + heartbeatErrorText(err)}
 	}
-	return &metasrvpb.StoreTaskResult{Task: task, Tables: result.GetTables(), NoDefinitions: result.GetNoDefinitions()}
+	return &metasrvpb.StoreTaskResult{Task: task, Tables: result.GetTables(), NoDefinitions: result.GetNoDefinitions(), Damage: result.GetDamage()}
 }
 
 // addStoreResults adds the finished tasks to request, with at most one page of tables.

@@ -101,9 +101,16 @@ type HealthReport struct {
 	// still refuse. A sender without a stamp has only its address, if that is known. At most 64 count.
 	RefusedSenders []*IncarnationStamp `protobuf:"bytes,9,rep,name=refused_senders,json=refusedSenders,proto3" json:"refused_senders,omitempty"`
 	// The datanodes that respond to the node's pings. At most 64 count.
-	RoundTrips    []*PeerRoundTrip `protobuf:"bytes,15,rep,name=round_trips,json=roundTrips,proto3" json:"round_trips,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	RoundTrips []*PeerRoundTrip `protobuf:"bytes,15,rep,name=round_trips,json=roundTrips,proto3" json:"round_trips,omitempty"`
+	// The longest time of the node's recent probes of its shared store, in microseconds. It includes
+	// failed attempts, and a probe that still runs. 0 if it is unknown.
+	SharedStoreProbeUs *uint64 `protobuf:"varint,16,opt,name=shared_store_probe_us,json=sharedStoreProbeUs,proto3,oneof" json:"shared_store_probe_us,omitempty"`
+	// Why checkpoints or deletions in the shared store keep failing (human-readable).
+	SharedStoreUpkeepError *string `protobuf:"bytes,17,opt,name=shared_store_upkeep_error,json=sharedStoreUpkeepError,proto3,oneof" json:"shared_store_upkeep_error,omitempty"`
+	// Why the shared store may be unable to fence an earlier owner (human-readable).
+	SharedStoreUnsafe *string `protobuf:"bytes,18,opt,name=shared_store_unsafe,json=sharedStoreUnsafe,proto3,oneof" json:"shared_store_unsafe,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *HealthReport) Reset() {
@@ -204,6 +211,27 @@ func (x *HealthReport) GetRoundTrips() []*PeerRoundTrip {
 		return x.RoundTrips
 	}
 	return nil
+}
+
+func (x *HealthReport) GetSharedStoreProbeUs() uint64 {
+	if x != nil && x.SharedStoreProbeUs != nil {
+		return *x.SharedStoreProbeUs
+	}
+	return 0
+}
+
+func (x *HealthReport) GetSharedStoreUpkeepError() string {
+	if x != nil && x.SharedStoreUpkeepError != nil {
+		return *x.SharedStoreUpkeepError
+	}
+	return ""
+}
+
+func (x *HealthReport) GetSharedStoreUnsafe() string {
+	if x != nil && x.SharedStoreUnsafe != nil {
+		return *x.SharedStoreUnsafe
+	}
+	return ""
 }
 
 // PeerRoundTrip is the network's round trip to a datanode.
@@ -553,7 +581,7 @@ var File_metasrv_v1_health_report_proto protoreflect.FileDescriptor
 const file_metasrv_v1_health_report_proto_rawDesc = "" +
 	"\n" +
 	"\x1emetasrv/v1/health_report.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\"\xd5\x03\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\"\xd2\x05\n" +
 	"\fHealthReport\x12?\n" +
 	"\x0estorage_faults\x18\x01 \x03(\v2\x18.metasrv.v1.StorageFaultR\rstorageFaults\x12 \n" +
 	"\fsync_time_us\x18\x02 \x01(\x04R\n" +
@@ -568,7 +596,13 @@ const file_metasrv_v1_health_report_proto_rawDesc = "" +
 	"\x12shared_store_error\x18\b \x01(\tR\x10sharedStoreError\x12E\n" +
 	"\x0frefused_senders\x18\t \x03(\v2\x1c.metasrv.v1.IncarnationStampR\x0erefusedSenders\x12:\n" +
 	"\vround_trips\x18\x0f \x03(\v2\x19.metasrv.v1.PeerRoundTripR\n" +
-	"roundTrips\"`\n" +
+	"roundTrips\x126\n" +
+	"\x15shared_store_probe_us\x18\x10 \x01(\x04H\x00R\x12sharedStoreProbeUs\x88\x01\x01\x12>\n" +
+	"\x19shared_store_upkeep_error\x18\x11 \x01(\tH\x01R\x16sharedStoreUpkeepError\x88\x01\x01\x123\n" +
+	"\x13shared_store_unsafe\x18\x12 \x01(\tH\x02R\x11sharedStoreUnsafe\x88\x01\x01B\x18\n" +
+	"\x16_shared_store_probe_usB\x1c\n" +
+	"\x1a_shared_store_upkeep_errorB\x16\n" +
+	"\x14_shared_store_unsafe\"`\n" +
 	"\rPeerRoundTrip\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\"\n" +
 	"\rround_trip_us\x18\x02 \x01(\x04R\vroundTripUs\x12\x12\n" +
@@ -650,6 +684,7 @@ func file_metasrv_v1_health_report_proto_init() {
 		return
 	}
 	file_metasrv_v1_header_proto_init()
+	file_metasrv_v1_health_report_proto_msgTypes[0].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -30,6 +30,9 @@ type StoreTask struct {
 	//
 	//	*StoreTask_PurgeTable_
 	//	*StoreTask_ListTables_
+	//	*StoreTask_PrepareMove_
+	//	*StoreTask_PreloadRegion_
+	//	*StoreTask_RecoverRegion_
 	Task          isStoreTask_Task `protobuf_oneof:"task"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -90,6 +93,33 @@ func (x *StoreTask) GetListTables() *StoreTask_ListTables {
 	return nil
 }
 
+func (x *StoreTask) GetPrepareMove() *StoreTask_PrepareMove {
+	if x != nil {
+		if x, ok := x.Task.(*StoreTask_PrepareMove_); ok {
+			return x.PrepareMove
+		}
+	}
+	return nil
+}
+
+func (x *StoreTask) GetPreloadRegion() *StoreTask_PreloadRegion {
+	if x != nil {
+		if x, ok := x.Task.(*StoreTask_PreloadRegion_); ok {
+			return x.PreloadRegion
+		}
+	}
+	return nil
+}
+
+func (x *StoreTask) GetRecoverRegion() *StoreTask_RecoverRegion {
+	if x != nil {
+		if x, ok := x.Task.(*StoreTask_RecoverRegion_); ok {
+			return x.RecoverRegion
+		}
+	}
+	return nil
+}
+
 type isStoreTask_Task interface {
 	isStoreTask_Task()
 }
@@ -102,9 +132,27 @@ type StoreTask_ListTables_ struct {
 	ListTables *StoreTask_ListTables `protobuf:"bytes,2,opt,name=list_tables,json=listTables,proto3,oneof"`
 }
 
+type StoreTask_PrepareMove_ struct {
+	PrepareMove *StoreTask_PrepareMove `protobuf:"bytes,3,opt,name=prepare_move,json=prepareMove,proto3,oneof"`
+}
+
+type StoreTask_PreloadRegion_ struct {
+	PreloadRegion *StoreTask_PreloadRegion `protobuf:"bytes,4,opt,name=preload_region,json=preloadRegion,proto3,oneof"`
+}
+
+type StoreTask_RecoverRegion_ struct {
+	RecoverRegion *StoreTask_RecoverRegion `protobuf:"bytes,5,opt,name=recover_region,json=recoverRegion,proto3,oneof"`
+}
+
 func (*StoreTask_PurgeTable_) isStoreTask_Task() {}
 
 func (*StoreTask_ListTables_) isStoreTask_Task() {}
+
+func (*StoreTask_PrepareMove_) isStoreTask_Task() {}
+
+func (*StoreTask_PreloadRegion_) isStoreTask_Task() {}
+
+func (*StoreTask_RecoverRegion_) isStoreTask_Task() {}
 
 // StoreTaskResult is the outcome of a StoreTask.
 type StoreTaskResult struct {
@@ -118,6 +166,8 @@ type StoreTaskResult struct {
 	Tables []*StoredTable `protobuf:"bytes,3,rep,name=tables,proto3" json:"tables,omitempty"`
 	// For ListTables: the node stores no definitions, so the list says nothing about any table.
 	NoDefinitions bool `protobuf:"varint,4,opt,name=no_definitions,json=noDefinitions,proto3" json:"no_definitions,omitempty"`
+	// For RecoverRegion. Absent if the region's objects are intact.
+	Damage        *StoreDamage `protobuf:"bytes,5,opt,name=damage,proto3,oneof" json:"damage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -180,6 +230,86 @@ func (x *StoreTaskResult) GetNoDefinitions() bool {
 	return false
 }
 
+func (x *StoreTaskResult) GetDamage() *StoreDamage {
+	if x != nil {
+		return x.Damage
+	}
+	return nil
+}
+
+// StoreDamage describes a region with missing or damaged objects.
+type StoreDamage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The first such object (human-readable).
+	Cause string `protobuf:"bytes,1,opt,name=cause,proto3" json:"cause,omitempty"`
+	// The number of entries in the log before that object.
+	KeptWrites uint64 `protobuf:"varint,2,opt,name=kept_writes,json=keptWrites,proto3" json:"kept_writes,omitempty"`
+	// The checkpoint is lost, so no row can be kept.
+	Empty bool `protobuf:"varint,3,opt,name=empty,proto3" json:"empty,omitempty"`
+	// The node has given the other writes up, and the region can be opened.
+	Recovered     bool `protobuf:"varint,4,opt,name=recovered,proto3" json:"recovered,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoreDamage) Reset() {
+	*x = StoreDamage{}
+	mi := &file_metasrv_v1_shared_store_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoreDamage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoreDamage) ProtoMessage() {}
+
+func (x *StoreDamage) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_shared_store_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoreDamage.ProtoReflect.Descriptor instead.
+func (*StoreDamage) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_shared_store_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *StoreDamage) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *StoreDamage) GetKeptWrites() uint64 {
+	if x != nil {
+		return x.KeptWrites
+	}
+	return 0
+}
+
+func (x *StoreDamage) GetEmpty() bool {
+	if x != nil {
+		return x.Empty
+	}
+	return false
+}
+
+func (x *StoreDamage) GetRecovered() bool {
+	if x != nil {
+		return x.Recovered
+	}
+	return false
+}
+
 // StoredTable is what a shared store knows about a table.
 type StoredTable struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -195,7 +325,7 @@ type StoredTable struct {
 
 func (x *StoredTable) Reset() {
 	*x = StoredTable{}
-	mi := &file_metasrv_v1_shared_store_proto_msgTypes[2]
+	mi := &file_metasrv_v1_shared_store_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -207,7 +337,7 @@ func (x *StoredTable) String() string {
 func (*StoredTable) ProtoMessage() {}
 
 func (x *StoredTable) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_shared_store_proto_msgTypes[2]
+	mi := &file_metasrv_v1_shared_store_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -220,7 +350,7 @@ func (x *StoredTable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredTable.ProtoReflect.Descriptor instead.
 func (*StoredTable) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_shared_store_proto_rawDescGZIP(), []int{2}
+	return file_metasrv_v1_shared_store_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *StoredTable) GetTableId() uint64 {
@@ -255,7 +385,7 @@ type StoreTask_PurgeTable struct {
 
 func (x *StoreTask_PurgeTable) Reset() {
 	*x = StoreTask_PurgeTable{}
-	mi := &file_metasrv_v1_shared_store_proto_msgTypes[3]
+	mi := &file_metasrv_v1_shared_store_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -267,7 +397,7 @@ func (x *StoreTask_PurgeTable) String() string {
 func (*StoreTask_PurgeTable) ProtoMessage() {}
 
 func (x *StoreTask_PurgeTable) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_shared_store_proto_msgTypes[3]
+	mi := &file_metasrv_v1_shared_store_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -301,7 +431,7 @@ type StoreTask_ListTables struct {
 
 func (x *StoreTask_ListTables) Reset() {
 	*x = StoreTask_ListTables{}
-	mi := &file_metasrv_v1_shared_store_proto_msgTypes[4]
+	mi := &file_metasrv_v1_shared_store_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -313,7 +443,7 @@ func (x *StoreTask_ListTables) String() string {
 func (*StoreTask_ListTables) ProtoMessage() {}
 
 func (x *StoreTask_ListTables) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_shared_store_proto_msgTypes[4]
+	mi := &file_metasrv_v1_shared_store_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -336,29 +466,263 @@ func (x *StoreTask_ListTables) GetAfterTableId() uint64 {
 	return 0
 }
 
+// PrepareMove asks the owner of a region to make sure that the next owner can't miss a write. It
+// fails unless the node serves the region in that epoch.
+type StoreTask_PrepareMove struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	RegionId    uint64                 `protobuf:"varint,1,opt,name=region_id,json=regionId,proto3" json:"region_id,omitempty"`
+	LeaderEpoch uint64                 `protobuf:"varint,2,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
+	// Another node has failed to load the region. The owner stores its whole state again.
+	Repair        bool `protobuf:"varint,3,opt,name=repair,proto3" json:"repair,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoreTask_PrepareMove) Reset() {
+	*x = StoreTask_PrepareMove{}
+	mi := &file_metasrv_v1_shared_store_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoreTask_PrepareMove) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoreTask_PrepareMove) ProtoMessage() {}
+
+func (x *StoreTask_PrepareMove) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_shared_store_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoreTask_PrepareMove.ProtoReflect.Descriptor instead.
+func (*StoreTask_PrepareMove) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_shared_store_proto_rawDescGZIP(), []int{0, 2}
+}
+
+func (x *StoreTask_PrepareMove) GetRegionId() uint64 {
+	if x != nil {
+		return x.RegionId
+	}
+	return 0
+}
+
+func (x *StoreTask_PrepareMove) GetLeaderEpoch() uint64 {
+	if x != nil {
+		return x.LeaderEpoch
+	}
+	return 0
+}
+
+func (x *StoreTask_PrepareMove) GetRepair() bool {
+	if x != nil {
+		return x.Repair
+	}
+	return false
+}
+
+// PreloadRegion asks the target of a move to load a region while its owner keeps serving. The node
+// fences nobody. It responds when it has caught up, and then follows the region's log for a while.
+type StoreTask_PreloadRegion struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The definition, as in OpenSharedRegions.
+	Table    *Table `protobuf:"bytes,1,opt,name=table,proto3" json:"table,omitempty"`
+	RegionId uint64 `protobuf:"varint,2,opt,name=region_id,json=regionId,proto3" json:"region_id,omitempty"`
+	// The epoch of the owner.
+	LeaderEpoch   uint64 `protobuf:"varint,3,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoreTask_PreloadRegion) Reset() {
+	*x = StoreTask_PreloadRegion{}
+	mi := &file_metasrv_v1_shared_store_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoreTask_PreloadRegion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoreTask_PreloadRegion) ProtoMessage() {}
+
+func (x *StoreTask_PreloadRegion) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_shared_store_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoreTask_PreloadRegion.ProtoReflect.Descriptor instead.
+func (*StoreTask_PreloadRegion) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_shared_store_proto_rawDescGZIP(), []int{0, 3}
+}
+
+func (x *StoreTask_PreloadRegion) GetTable() *Table {
+	if x != nil {
+		return x.Table
+	}
+	return nil
+}
+
+func (x *StoreTask_PreloadRegion) GetRegionId() uint64 {
+	if x != nil {
+		return x.RegionId
+	}
+	return 0
+}
+
+func (x *StoreTask_PreloadRegion) GetLeaderEpoch() uint64 {
+	if x != nil {
+		return x.LeaderEpoch
+	}
+	return 0
+}
+
+// RecoverRegion examines a region that no node can open. It changes nothing in a region without
+// missing or damaged objects.
+type StoreTask_RecoverRegion struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The definition, as in OpenSharedRegions.
+	Table    *Table `protobuf:"bytes,1,opt,name=table,proto3" json:"table,omitempty"`
+	RegionId uint64 `protobuf:"varint,2,opt,name=region_id,json=regionId,proto3" json:"region_id,omitempty"`
+	// The current epoch of the region. Only a higher epoch can open the region afterwards.
+	LeaderEpoch uint64 `protobuf:"varint,3,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
+	// The node gives up the writes from the first missing or damaged object on.
+	AcceptDataLoss bool `protobuf:"varint,4,opt,name=accept_data_loss,json=acceptDataLoss,proto3" json:"accept_data_loss,omitempty"`
+	// With accept_data_loss, the node replaces a region whose checkpoint is lost by an empty one.
+	RecreateEmpty bool `protobuf:"varint,5,opt,name=recreate_empty,json=recreateEmpty,proto3" json:"recreate_empty,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoreTask_RecoverRegion) Reset() {
+	*x = StoreTask_RecoverRegion{}
+	mi := &file_metasrv_v1_shared_store_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoreTask_RecoverRegion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoreTask_RecoverRegion) ProtoMessage() {}
+
+func (x *StoreTask_RecoverRegion) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_shared_store_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoreTask_RecoverRegion.ProtoReflect.Descriptor instead.
+func (*StoreTask_RecoverRegion) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_shared_store_proto_rawDescGZIP(), []int{0, 4}
+}
+
+func (x *StoreTask_RecoverRegion) GetTable() *Table {
+	if x != nil {
+		return x.Table
+	}
+	return nil
+}
+
+func (x *StoreTask_RecoverRegion) GetRegionId() uint64 {
+	if x != nil {
+		return x.RegionId
+	}
+	return 0
+}
+
+func (x *StoreTask_RecoverRegion) GetLeaderEpoch() uint64 {
+	if x != nil {
+		return x.LeaderEpoch
+	}
+	return 0
+}
+
+func (x *StoreTask_RecoverRegion) GetAcceptDataLoss() bool {
+	if x != nil {
+		return x.AcceptDataLoss
+	}
+	return false
+}
+
+func (x *StoreTask_RecoverRegion) GetRecreateEmpty() bool {
+	if x != nil {
+		return x.RecreateEmpty
+	}
+	return false
+}
+
 var File_metasrv_v1_shared_store_proto protoreflect.FileDescriptor
 
 const file_metasrv_v1_shared_store_proto_rawDesc = "" +
 	"\n" +
 	"\x1dmetasrv/v1/shared_store.proto\x12\n" +
-	"metasrv.v1\x1a\x16metasrv/v1/table.proto\"\xfa\x01\n" +
+	"metasrv.v1\x1a\x16metasrv/v1/table.proto\"\x8b\a\n" +
 	"\tStoreTask\x12C\n" +
 	"\vpurge_table\x18\x01 \x01(\v2 .metasrv.v1.StoreTask.PurgeTableH\x00R\n" +
 	"purgeTable\x12C\n" +
 	"\vlist_tables\x18\x02 \x01(\v2 .metasrv.v1.StoreTask.ListTablesH\x00R\n" +
-	"listTables\x1a'\n" +
+	"listTables\x12F\n" +
+	"\fprepare_move\x18\x03 \x01(\v2!.metasrv.v1.StoreTask.PrepareMoveH\x00R\vprepareMove\x12L\n" +
+	"\x0epreload_region\x18\x04 \x01(\v2#.metasrv.v1.StoreTask.PreloadRegionH\x00R\rpreloadRegion\x12L\n" +
+	"\x0erecover_region\x18\x05 \x01(\v2#.metasrv.v1.StoreTask.RecoverRegionH\x00R\rrecoverRegion\x1a'\n" +
 	"\n" +
 	"PurgeTable\x12\x19\n" +
 	"\btable_id\x18\x01 \x01(\x04R\atableId\x1a2\n" +
 	"\n" +
 	"ListTables\x12$\n" +
-	"\x0eafter_table_id\x18\x01 \x01(\x04R\fafterTableIdB\x06\n" +
-	"\x04task\"\xaa\x01\n" +
+	"\x0eafter_table_id\x18\x01 \x01(\x04R\fafterTableId\x1ae\n" +
+	"\vPrepareMove\x12\x1b\n" +
+	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12!\n" +
+	"\fleader_epoch\x18\x02 \x01(\x04R\vleaderEpoch\x12\x16\n" +
+	"\x06repair\x18\x03 \x01(\bR\x06repair\x1ax\n" +
+	"\rPreloadRegion\x12'\n" +
+	"\x05table\x18\x01 \x01(\v2\x11.metasrv.v1.TableR\x05table\x12\x1b\n" +
+	"\tregion_id\x18\x02 \x01(\x04R\bregionId\x12!\n" +
+	"\fleader_epoch\x18\x03 \x01(\x04R\vleaderEpoch\x1a\xc9\x01\n" +
+	"\rRecoverRegion\x12'\n" +
+	"\x05table\x18\x01 \x01(\v2\x11.metasrv.v1.TableR\x05table\x12\x1b\n" +
+	"\tregion_id\x18\x02 \x01(\x04R\bregionId\x12!\n" +
+	"\fleader_epoch\x18\x03 \x01(\x04R\vleaderEpoch\x12(\n" +
+	"\x10accept_data_loss\x18\x04 \x01(\bR\x0eacceptDataLoss\x12%\n" +
+	"\x0erecreate_empty\x18\x05 \x01(\bR\rrecreateEmptyB\x06\n" +
+	"\x04task\"\xeb\x01\n" +
 	"\x0fStoreTaskResult\x12)\n" +
 	"\x04task\x18\x01 \x01(\v2\x15.metasrv.v1.StoreTaskR\x04task\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12/\n" +
 	"\x06tables\x18\x03 \x03(\v2\x17.metasrv.v1.StoredTableR\x06tables\x12%\n" +
-	"\x0eno_definitions\x18\x04 \x01(\bR\rnoDefinitions\"s\n" +
+	"\x0eno_definitions\x18\x04 \x01(\bR\rnoDefinitions\x124\n" +
+	"\x06damage\x18\x05 \x01(\v2\x17.metasrv.v1.StoreDamageH\x00R\x06damage\x88\x01\x01B\t\n" +
+	"\a_damage\"x\n" +
+	"\vStoreDamage\x12\x14\n" +
+	"\x05cause\x18\x01 \x01(\tR\x05cause\x12\x1f\n" +
+	"\vkept_writes\x18\x02 \x01(\x04R\n" +
+	"keptWrites\x12\x14\n" +
+	"\x05empty\x18\x03 \x01(\bR\x05empty\x12\x1c\n" +
+	"\trecovered\x18\x04 \x01(\bR\trecovered\"s\n" +
 	"\vStoredTable\x12\x19\n" +
 	"\btable_id\x18\x01 \x01(\x04R\atableId\x121\n" +
 	"\n" +
@@ -378,26 +742,36 @@ func file_metasrv_v1_shared_store_proto_rawDescGZIP() []byte {
 	return file_metasrv_v1_shared_store_proto_rawDescData
 }
 
-var file_metasrv_v1_shared_store_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_metasrv_v1_shared_store_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_metasrv_v1_shared_store_proto_goTypes = []any{
-	(*StoreTask)(nil),            // 0: metasrv.v1.StoreTask
-	(*StoreTaskResult)(nil),      // 1: metasrv.v1.StoreTaskResult
-	(*StoredTable)(nil),          // 2: metasrv.v1.StoredTable
-	(*StoreTask_PurgeTable)(nil), // 3: metasrv.v1.StoreTask.PurgeTable
-	(*StoreTask_ListTables)(nil), // 4: metasrv.v1.StoreTask.ListTables
-	(*Table)(nil),                // 5: metasrv.v1.Table
+	(*StoreTask)(nil),               // 0: metasrv.v1.StoreTask
+	(*StoreTaskResult)(nil),         // 1: metasrv.v1.StoreTaskResult
+	(*StoreDamage)(nil),             // 2: metasrv.v1.StoreDamage
+	(*StoredTable)(nil),             // 3: metasrv.v1.StoredTable
+	(*StoreTask_PurgeTable)(nil),    // 4: metasrv.v1.StoreTask.PurgeTable
+	(*StoreTask_ListTables)(nil),    // 5: metasrv.v1.StoreTask.ListTables
+	(*StoreTask_PrepareMove)(nil),   // 6: metasrv.v1.StoreTask.PrepareMove
+	(*StoreTask_PreloadRegion)(nil), // 7: metasrv.v1.StoreTask.PreloadRegion
+	(*StoreTask_RecoverRegion)(nil), // 8: metasrv.v1.StoreTask.RecoverRegion
+	(*Table)(nil),                   // 9: metasrv.v1.Table
 }
 var file_metasrv_v1_shared_store_proto_depIdxs = []int32{
-	3, // 0: metasrv.v1.StoreTask.purge_table:type_name -> metasrv.v1.StoreTask.PurgeTable
-	4, // 1: metasrv.v1.StoreTask.list_tables:type_name -> metasrv.v1.StoreTask.ListTables
-	0, // 2: metasrv.v1.StoreTaskResult.task:type_name -> metasrv.v1.StoreTask
-	2, // 3: metasrv.v1.StoreTaskResult.tables:type_name -> metasrv.v1.StoredTable
-	5, // 4: metasrv.v1.StoredTable.definition:type_name -> metasrv.v1.Table
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	4,  // 0: metasrv.v1.StoreTask.purge_table:type_name -> metasrv.v1.StoreTask.PurgeTable
+	5,  // 1: metasrv.v1.StoreTask.list_tables:type_name -> metasrv.v1.StoreTask.ListTables
+	6,  // 2: metasrv.v1.StoreTask.prepare_move:type_name -> metasrv.v1.StoreTask.PrepareMove
+	7,  // 3: metasrv.v1.StoreTask.preload_region:type_name -> metasrv.v1.StoreTask.PreloadRegion
+	8,  // 4: metasrv.v1.StoreTask.recover_region:type_name -> metasrv.v1.StoreTask.RecoverRegion
+	0,  // 5: metasrv.v1.StoreTaskResult.task:type_name -> metasrv.v1.StoreTask
+	3,  // 6: metasrv.v1.StoreTaskResult.tables:type_name -> metasrv.v1.StoredTable
+	2,  // 7: metasrv.v1.StoreTaskResult.damage:type_name -> metasrv.v1.StoreDamage
+	9,  // 8: metasrv.v1.StoredTable.definition:type_name -> metasrv.v1.Table
+	9,  // 9: metasrv.v1.StoreTask.PreloadRegion.table:type_name -> metasrv.v1.Table
+	9,  // 10: metasrv.v1.StoreTask.RecoverRegion.table:type_name -> metasrv.v1.Table
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_shared_store_proto_init() }
@@ -409,14 +783,18 @@ func file_metasrv_v1_shared_store_proto_init() {
 	file_metasrv_v1_shared_store_proto_msgTypes[0].OneofWrappers = []any{
 		(*StoreTask_PurgeTable_)(nil),
 		(*StoreTask_ListTables_)(nil),
+		(*StoreTask_PrepareMove_)(nil),
+		(*StoreTask_PreloadRegion_)(nil),
+		(*StoreTask_RecoverRegion_)(nil),
 	}
+	file_metasrv_v1_shared_store_proto_msgTypes[1].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_shared_store_proto_rawDesc), len(file_metasrv_v1_shared_store_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

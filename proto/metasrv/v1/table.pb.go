@@ -172,20 +172,28 @@ const (
 	Ability_ABILITY_SHARED_STORAGE Ability = 7
 	// The datanode knows ReplicaConfig.eligible. No table requires this ability.
 	Ability_ABILITY_ELIGIBLE_REPLICAS Ability = 8
+	// The datanode executes the StoreTasks PrepareMove, PreloadRegion and RecoverRegion. No table
+	// requires this ability.
+	Ability_ABILITY_PRELOAD Ability = 9
+	// The datanode stores a new definition of a shared table while the table's regions stay open. No
+	// table requires this ability.
+	Ability_ABILITY_REDEFINE Ability = 10
 )
 
 // Enum value maps for Ability.
 var (
 	Ability_name = map[int32]string{
-		0: "ABILITY_UNSPECIFIED",
-		1: "ABILITY_ALTER",
-		2: "ABILITY_TTL",
-		3: "ABILITY_REPARTITION",
-		4: "ABILITY_TRUNCATE",
-		5: "ABILITY_EXPRESSION_RULE",
-		6: "ABILITY_MIN_IN_SYNC",
-		7: "ABILITY_SHARED_STORAGE",
-		8: "ABILITY_ELIGIBLE_REPLICAS",
+		0:  "ABILITY_UNSPECIFIED",
+		1:  "ABILITY_ALTER",
+		2:  "ABILITY_TTL",
+		3:  "ABILITY_REPARTITION",
+		4:  "ABILITY_TRUNCATE",
+		5:  "ABILITY_EXPRESSION_RULE",
+		6:  "ABILITY_MIN_IN_SYNC",
+		7:  "ABILITY_SHARED_STORAGE",
+		8:  "ABILITY_ELIGIBLE_REPLICAS",
+		9:  "ABILITY_PRELOAD",
+		10: "ABILITY_REDEFINE",
 	}
 	Ability_value = map[string]int32{
 		"ABILITY_UNSPECIFIED":       0,
@@ -197,6 +205,8 @@ var (
 		"ABILITY_MIN_IN_SYNC":       6,
 		"ABILITY_SHARED_STORAGE":    7,
 		"ABILITY_ELIGIBLE_REPLICAS": 8,
+		"ABILITY_PRELOAD":           9,
+		"ABILITY_REDEFINE":          10,
 	}
 )
 
@@ -2488,7 +2498,7 @@ const file_metasrv_v1_table_proto_rawDesc = "" +
 	"\x17PARTITION_OPERATOR_LESS\x10\x03\x12$\n" +
 	" PARTITION_OPERATOR_LESS_OR_EQUAL\x10\x04\x12\x1e\n" +
 	"\x1aPARTITION_OPERATOR_GREATER\x10\x05\x12'\n" +
-	"#PARTITION_OPERATOR_GREATER_OR_EQUAL\x10\x06*\xe6\x01\n" +
+	"#PARTITION_OPERATOR_GREATER_OR_EQUAL\x10\x06*\x91\x02\n" +
 	"\aAbility\x12\x17\n" +
 	"\x13ABILITY_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rABILITY_ALTER\x10\x01\x12\x0f\n" +
@@ -2498,7 +2508,10 @@ const file_metasrv_v1_table_proto_rawDesc = "" +
 	"\x17ABILITY_EXPRESSION_RULE\x10\x05\x12\x17\n" +
 	"\x13ABILITY_MIN_IN_SYNC\x10\x06\x12\x1a\n" +
 	"\x16ABILITY_SHARED_STORAGE\x10\a\x12\x1d\n" +
-	"\x19ABILITY_ELIGIBLE_REPLICAS\x10\b*\xa9\x01\n" +
+	"\x19ABILITY_ELIGIBLE_REPLICAS\x10\b\x12\x13\n" +
+	"\x0fABILITY_PRELOAD\x10\t\x12\x14\n" +
+	"\x10ABILITY_REDEFINE\x10\n" +
+	"*\xa9\x01\n" +
 	"\n" +
 	"TableState\x12\x1b\n" +
 	"\x17TABLE_STATE_UNSPECIFIED\x10\x00\x12\x18\n" +
