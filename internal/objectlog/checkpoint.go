@@ -1,11 +1,12 @@
 package objectlog
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"io"
+	"net"
 
 	"golang.org/x/sync/errgroup"
 
@@ -15,27 +16,37 @@ import (
 // partWindow is the number of parts that are transferred at a time.
 const partWindow = 4
 
-// Snapshot is a copy in memory of the state at one position of a log.
+// Snapshot is the state at one position of a log. It serves one call of Checkpoint.
 type Snapshot struct {
 	position uint64
-	partBuffer
+	write    func(io.Writer) error
 }
 
-// partBuffer divides what it gets into full parts and a tail.
-type partBuffer struct {
+// partWriter divides what it gets into full parts and a tail.
+type partWriter struct {
 	partBytes int
-	parts     [][]byte
-	tail      []byte
+	// emit gets each full part, and may keep it.
+	emit  func(part []byte) error
+	tail  []byte
+	bytes int64
+	// err is the first error of emit.
+	err error
 }
 
-func (b *partBuffer) Write(p []byte) (int, error) {
-	for rest := p; len(rest) > 0; {
-		if len(b.tail) == b.partBytes {
-			b.parts, b.tail = append(b.parts, b.tail), make([]byte, 0, b.partBytes)
+func (w *partWriter) Write(p []byte) (int, error) {
+	for rest := p; len(rest) > 0 && w.err == nil; {
+		if len(w.tail) == w.partBytes {
+			w.err = w.emit(w.tail)
+			w.tail = make([]byte, 0, w.partBytes)
 		}
-		n := min(len(rest), b.partBytes-len(b.tail))
-		b.tail, rest = append(b.tail, rest[:n]...), rest[n:]
+		n := min(len(rest), w.partBytes-len(w.tail))
+		w.tail = append(w.tail, rest[:n]...)
+		rest = rest[n:]
 	}
+	if w.err != nil {
+		return 0, w.err
+	}
+	w.bytes += int64(len(p))
 	return len(p), nil
 }
 
@@ -43,51 +54,73 @@ func (b *partBuffer) Write(p []byte) (int, error) {
 // at any time, and never changes the content of a log that exists.
 func Create(ctx context.Context, cfg Config, write func(io.Writer) error) error {
 	l := newLog(cfg, 0)
-	snapshot, err := l.Snapshot(write)
-	if err != nil {
-		return err
-	}
-	return l.Checkpoint(ctx, snapshot)
+	defer l.Close()
+	return l.Checkpoint(ctx, &Snapshot{0, write})
 }
 
-// Snapshot calls write, which must write the state after exactly the batches that were replayed or
-// successfully appended. It doesn't access the store. Even if it fails, the next checkpoint is due
-// only after the log has grown again.
+// Snapshot is like Freeze, but calls write at once, and keeps the result in memory.
 func (l *Log) Snapshot(write func(io.Writer) error) (*Snapshot, error) {
-	buffer := partBuffer{partBytes: l.partBytes}
-	err := write(&buffer)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.logBytes, l.logObjects = 0, 0
+	var parts net.Buffers
+	snapshot, err := l.Freeze(func(w io.Writer) error {
+		_, err := parts.WriteTo(w) // it releases each part
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
-	l.snapshotBytes = int64(len(buffer.parts))*int64(l.partBytes) + int64(len(buffer.tail))
-	return &Snapshot{l.end, buffer}, nil
+	buffer := &partWriter{partBytes: l.partBytes, emit: func(part []byte) error {
+		parts = append(parts, part)
+		return nil
+	}}
+	if err := write(buffer); err != nil {
+		return nil, err
+	}
+	parts = append(parts, buffer.tail)
+	l.setSnapshotBytes(buffer.bytes)
+	return snapshot, nil
+}
+
+// Freeze returns a snapshot for which Checkpoint calls write. write must write the state after
+// exactly the batches that were replayed or successfully appended until now. Call Unlink first.
+// The next checkpoint is due only after the log has grown again, even if this one fails.
+func (l *Log) Freeze(write func(io.Writer) error) (*Snapshot, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.link != nil {
+		return nil, errors.New("a checkpoint would replace the link to a node log")
+	}
+	l.logBytes, l.logObjects = 0, 0
+	return &Snapshot{l.end, write}, nil
+}
+
+func (l *Log) setSnapshotBytes(bytes int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.snapshotBytes = bytes
 }
 
 // Checkpoint stores a snapshot of this log. Later openings replay only the batches after it.
 func (l *Log) Checkpoint(ctx context.Context, s *Snapshot) error {
 	// Equal states may have different snapshots, so attempts must not share parts.
 	attempt := newAuthor(l.self.epoch)
-	createOnce := func(ctx context.Context, name string, payload []byte) error {
-		if err := l.create(ctx, name, object{attempt, payload}); err != nil && !errors.Is(err, shared.ErrExists) {
-			return fmt.Errorf("store %s%s: %w", l.prefix, name, err)
-		}
-		return nil
-	}
 	uploads, uploading := errgroup.WithContext(ctx)
 	uploads.SetLimit(partWindow)
-	for i, part := range s.parts {
-		uploads.Go(func() error { return createOnce(uploading, partName(s.position, attempt.id, uint64(i)), part) })
-	}
-	if err := uploads.Wait(); err != nil {
+	var count uint64
+	parts := &partWriter{partBytes: l.partBytes, emit: func(part []byte) error {
+		name := partName(s.position, attempt.id, count)
+		count++
+		uploads.Go(func() error { return l.ensure(uploading, name, object{author: attempt, payload: part}) })
+		return uploading.Err()
+	}}
+	writeErr := s.write(parts)
+	if err := cmp.Or(uploads.Wait(), writeErr, parts.err); err != nil {
 		return err
 	}
-	manifest := append(binary.AppendUvarint(nil, uint64(len(s.parts))), s.tail...)
-	if err := createOnce(ctx, manifestName(s.position), manifest); err != nil {
+	manifest := append(binary.AppendUvarint(nil, count), parts.tail...)
+	if err := l.ensure(ctx, manifestName(s.position), object{author: attempt, payload: manifest}); err != nil {
 		return err
 	}
+	l.setSnapshotBytes(parts.bytes)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.checkpoint = max(l.checkpoint, s.position)
@@ -110,6 +143,9 @@ func (l *Log) Collect(ctx context.Context) error {
 			manifests = append(manifests, o.Key)
 		}
 		if position, ok := l.positionIn(partFolder, o.Key); ok && position < durable {
+			others = append(others, o.Key)
+		}
+		if position, ok := l.positionIn(tailFolder, o.Key); ok && position < durable {
 			others = append(others, o.Key)
 		}
 		if position, ok := l.positionIn(logFolder, o.Key); ok && position <= durable && o.Size != fenceBytes {

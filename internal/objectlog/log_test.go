@@ -88,20 +88,31 @@ func TestManifestsAreDeletedFirst(t *testing.T) {
 	})
 }
 
-func TestAppendOutlastsAShortOutage(t *testing.T) {
+func TestAppendOutlastsAnyOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var downUntil time.Time
-		down := errors.New("connection refused")
 		l := filledLog(t, storetest.Intercept(&storetest.Memory{}, func(_ context.Context, c storetest.Call) error {
 			if time.Now().Before(downUntil) {
-				return down
+				return errors.New("connection refused")
 			}
 			return c.Do()
 		}))
-		downUntil = time.Now().Add(maxOutage / 2)
+		downUntil = time.Now().Add(time.Hour)
 		must(t, l.Append(t.Context(), []byte("d")))
-		downUntil = time.Now().Add(2 * maxOutage)
-		if err := l.Append(t.Context(), []byte("e")); !errors.Is(err, down) {
+	})
+}
+
+func TestAppendFailsIfTheStoreRefusesOnlyItsObject(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var refusal error
+		l := filledLog(t, storetest.Intercept(&storetest.Memory{}, func(_ context.Context, c storetest.Call) error {
+			if refusal != nil && strings.Contains(c.Key, logFolder) {
+				return refusal
+			}
+			return c.Do()
+		}))
+		refusal = errors.New("entity too large")
+		if err := l.Append(t.Context(), []byte("d")); !errors.Is(err, refusal) {
 			t.Errorf("got %v", err)
 		}
 	})
@@ -128,13 +139,41 @@ func TestCheckpointsOfALargeStateAreRare(t *testing.T) {
 
 func TestFormatIsStable(t *testing.T) {
 	const want = "010000000000000002000000000000000361216c8c9b"
-	if got := hex.EncodeToString(object{author{2, 3}, []byte("a")}.encode(logName(4))); got != want {
+	if got := hex.EncodeToString(object{author: author{2, 3}, payload: []byte("a")}.encode(logName(4))); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
 
+func TestNodeLogFormatIsStable(t *testing.T) {
+	flushed := object{author: author{2, 3}, payload: flush{nodeLog: 5, batches: [][]byte{[]byte("a"), []byte("bc")}}.encode(), isFlush: true}
+	for _, test := range []struct {
+		got  []byte
+		want string
+	}{
+		{flushed.encode(logName(4)), "02000000000000000200000000000000030000000000000005016102626339c216c2"},
+		{record{recordKey{"2/3/", 300}, []byte("a")}.appendTo(nil), "04322f332fac020161"},
+	} {
+		if got := hex.EncodeToString(test.got); got != test.want {
+			t.Errorf("got %s, want %s", got, test.want)
+		}
+	}
+}
+
+func FuzzDecodePayloads(f *testing.F) {
+	f.Add(flush{nodeLog: 5, batches: [][]byte{[]byte("a")}}.encode())
+	f.Add(record{recordKey{"2/3/", 300}, []byte("a")}.appendTo(nil))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		if _, err := decodeFlush(data); err != nil && !errors.Is(err, ErrDamaged) {
+			t.Errorf("as a flush: %v", err)
+		}
+		if _, err := decodeSegment(data); err != nil && !errors.Is(err, ErrDamaged) {
+			t.Errorf("as a segment: %v", err)
+		}
+	})
+}
+
 func FuzzDecode(f *testing.F) {
-	f.Add(object{author{2, 3}, []byte("a")}.encode(logName(4)))
+	f.Add(object{author: author{2, 3}, payload: []byte("a")}.encode(logName(4)))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		o, err := decode(logName(4), data)
 		if err != nil {

@@ -7,70 +7,150 @@ import (
 	"errors"
 	"fmt"
 	"io"
-
-	"github.com/metasrv/metasrv/client/datanode/shared"
+	"math"
 )
 
-// logWindow is the number of log objects that a replay reads at a time.
-const logWindow = 16
+const (
+	// A replay reads up to maxLogWindow log objects at a time, and about windowBytes.
+	maxLogWindow = 64
+	windowBytes  = 32 << 20
+	// maxLoads is how often one CatchUp may load a checkpoint.
+	maxLoads = 3
+	// noFence is a position beyond all objects.
+	noFence = math.MaxUint64
+)
+
+// ErrOvertaken means that the owner replaces its checkpoints faster than a Follower loads them.
+var ErrOvertaken = errors.New("the owner's checkpoints overtake the replay")
 
 // Replay gets the content of a log. The caller must discard its state if Open fails.
 type Replay struct {
-	// Restore replaces the whole state by a snapshot. It is called again if Open starts over.
+	// Restore replaces the whole state by a snapshot. It is called again if the replay starts over.
 	Restore func(snapshot io.Reader) error
 	// Apply executes the next batch. It may keep batch.
 	Apply func(batch []byte) error
 }
 
-// Open replays a log, and fences all earlier writers. It returns ErrFenced if the log was opened in
-// this epoch or a higher one. epoch must not be 0.
+// Follower replays a log that may have a writer. Its calls must not overlap.
+type Follower struct {
+	log    *Log
+	replay Replay
+	// loaded is true while the state is the state after log.end.
+	loaded bool
+	// firstFence is the first fence since the last look at the checkpoints, or noFence.
+	firstFence uint64
+	// highest is the author with the highest epoch, other than this opening.
+	highest author
+	// link is the link in the last object that is no fence.
+	link link
+}
+
+// Follow returns a Follower that has read nothing yet.
+func Follow(cfg Config, replay Replay) *Follower {
+	return &Follower{log: newLog(cfg, math.MaxUint64), replay: replay}
+}
+
+// Open is Follower.Open for a log that nobody has followed.
 func Open(ctx context.Context, cfg Config, epoch uint64, replay Replay) (*Log, error) {
-	l := newLog(cfg, epoch)
-	base, err := l.latestCheckpoint(ctx)
-	for err == nil {
-		if err = l.restore(ctx, base, replay.Restore); err == nil {
-			err = l.replayAndFence(ctx, replay.Apply)
+	return Follow(cfg, replay).Open(ctx, epoch)
+}
+
+// CatchUp replays what the region's own log has now. It stores nothing, so it disturbs no writer.
+// It may be called again after an error.
+func (f *Follower) CatchUp(ctx context.Context) error {
+	return f.readVerified(ctx, f.replayLog, maxLoads)
+}
+
+// Open replays the rest of the log, and fences all earlier writers. It returns ErrFenced if the log
+// was opened in this epoch or a higher one. epoch must not be 0. The caller must close the Log, and
+// must not use the Follower again.
+func (f *Follower) Open(ctx context.Context, epoch uint64) (*Log, error) {
+	l := f.log
+	l.self = newAuthor(epoch)
+	err := f.checkEarlier(f.highest)
+	if err == nil {
+		err = f.readVerified(ctx, f.replayAndFence, math.MaxInt)
+	}
+	if err == nil && f.link.nodeLog != 0 {
+		err = f.adoptLinked(ctx)
+	}
+	if err != nil {
+		l.Close()
+		return nil, fmt.Errorf("open %s in epoch %d: %w", l.prefix, epoch, err)
+	}
+	return l, nil
+}
+
+// readVerified calls read with a loaded state. It starts over if a collection may have interfered.
+func (f *Follower) readVerified(ctx context.Context, read func(context.Context) error, loads int) error {
+	l := f.log
+	latest := l.checkpoint
+	var err error
+	if !f.loaded {
+		latest, err = l.latestCheckpoint(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	for range loads {
+		base := latest
+		if !f.loaded {
+			err = f.restore(ctx, base)
+		}
+		if f.loaded {
+			err = read(ctx)
 		}
 		if errors.Is(err, ErrFenced) {
-			break
+			return err
 		}
-		// A later checkpoint allows deletions. The fence, or a late fence that was replayed, may
-		// then have the number of a deleted batch. A deletion also explains a missing object.
-		latest, listErr := l.latestCheckpoint(ctx)
-		if listErr == nil && latest == base {
-			if err == nil {
-				return l, nil
+		var listErr error
+		if latest, listErr = l.latestCheckpoint(ctx); listErr != nil {
+			return listErr
+		}
+		// A later checkpoint allows deletions. They explain a missing object, and a fence may have
+		// the number of a deleted batch.
+		if latest == base || err == nil && latest > base && latest < f.firstFence {
+			f.firstFence = noFence
+			if latest <= l.end {
+				l.checkpoint = latest
 			}
-			break
+			return err
 		}
-		base, err = latest, listErr
+		f.loaded = false
 	}
-	return nil, fmt.Errorf("open %s in epoch %d: %w", cfg.Prefix, epoch, err)
+	return ErrOvertaken
 }
 
 func (l *Log) latestCheckpoint(ctx context.Context) (uint64, error) {
-	position, err := l.last(ctx, manifestFolder, manifestFolder)
-	if errors.Is(err, shared.ErrNotFound) {
+	manifests, err := l.list(ctx, manifestFolder, manifestFolder)
+	if err == nil && !manifests.found {
 		return 0, ErrNoCheckpoint
 	}
-	return position, err
+	return manifests.last, err
 }
 
 // checkEarlier returns ErrFenced unless a is this opening, or one in a lower epoch.
-func (l *Log) checkEarlier(a author) error {
-	if a.epoch >= l.self.epoch && a != l.self {
+func (f *Follower) checkEarlier(a author) error {
+	if a == f.log.self {
+		return nil
+	}
+	if a.epoch > f.highest.epoch {
+		f.highest = a
+	}
+	if a.epoch >= f.log.self.epoch {
 		return fmt.Errorf("%w in epoch %d", ErrFenced, a.epoch)
 	}
 	return nil
 }
 
 // restore loads the checkpoint at position.
-func (l *Log) restore(ctx context.Context, position uint64, restore func(io.Reader) error) error {
-	manifest, err := l.read(ctx, manifestName(position))
+func (f *Follower) restore(ctx context.Context, position uint64) error {
+	l := f.log
+	manifest, err := l.readListed(ctx, manifestName(position))
 	if err != nil {
 		return err
 	}
-	if err := l.checkEarlier(manifest.author); err != nil {
+	if err := f.checkEarlier(manifest.author); err != nil {
 		return err
 	}
 	count, n := binary.Uvarint(manifest.payload)
@@ -80,24 +160,29 @@ func (l *Log) restore(ctx context.Context, position uint64, restore func(io.Read
 	tail := manifest.payload[n:]
 	parts := &partReader{parts: l.prefetch(ctx, count, partWindow, func(i uint64) string { return partName(position, manifest.id, i) })}
 	defer parts.parts.close()
-	err = restore(io.MultiReader(parts, bytes.NewReader(tail)))
+	err = f.replay.Restore(io.MultiReader(parts, bytes.NewReader(tail)))
 	if parts.err != nil && !errors.Is(parts.err, io.EOF) {
-		return parts.err // restore may have ignored it
+		return parts.err // Restore may have ignored it
 	}
 	l.end, l.checkpoint = position, position
-	l.logBytes, l.logObjects, l.snapshotBytes = 0, 0, parts.bytes+int64(len(tail))
+	l.logBytes, l.logObjects = 0, 0
+	l.snapshotBytes = parts.bytes + int64(len(tail))
+	f.firstFence = noFence
+	f.link = link{}
+	f.loaded = err == nil
 	return err
 }
 
 // replayAndFence applies the log until a fence gets the next number.
-func (l *Log) replayAndFence(ctx context.Context, apply func([]byte) error) error {
+func (f *Follower) replayAndFence(ctx context.Context) error {
+	l := f.log
 	for {
-		if err := l.replay(ctx, apply); err != nil {
+		if err := f.replayLog(ctx); err != nil {
 			return err
 		}
-		switch err := l.claim(ctx, logName(l.end+1), object{author: l.self}); {
+		switch err := l.appendObject(ctx, object{author: l.self}); {
 		case err == nil:
-			l.advance(0)
+			f.firstFence = min(f.firstFence, l.end)
 			return nil
 		case !errors.Is(err, ErrFenced):
 			return err
@@ -105,32 +190,79 @@ func (l *Log) replayAndFence(ctx context.Context, apply func([]byte) error) erro
 	}
 }
 
-// replay applies the log objects after l.end. It reads up to the last listed number, so that it
-// can't take a lost object for the end of the log.
-func (l *Log) replay(ctx context.Context, apply func([]byte) error) error {
+// replayLog applies the log objects after log.end. It reads up to the last listed number, so that
+// it can't take a lost object for the end of the log.
+func (f *Follower) replayLog(ctx context.Context) error {
+	l := f.log
 	start := l.end
-	last, err := l.last(ctx, logFolder, logName(start))
-	if errors.Is(err, shared.ErrNotFound) {
-		return nil
-	} else if err != nil {
+	listed, err := l.list(ctx, logFolder, logName(start))
+	if err != nil || !listed.found {
 		return err
 	}
-	entries := l.prefetch(ctx, last-start, logWindow, func(i uint64) string { return logName(start + 1 + i) })
+	window := min(max(2, windowBytes/max(1, listed.maxBytes)), maxLogWindow)
+	entries := l.prefetch(ctx, listed.last-start, int(window), func(i uint64) string { return logName(start + 1 + i) })
 	defer entries.close()
-	for l.end < last {
+	for l.end < listed.last {
 		entry, err := entries.next()
 		if err != nil {
 			return err
 		}
-		if err := l.checkEarlier(entry.author); err != nil {
+		if err := f.checkEarlier(entry.author); err != nil {
 			return err
 		}
-		if len(entry.payload) > 0 {
-			if err := apply(entry.payload); err != nil {
-				return fmt.Errorf("apply %s: %w", logName(l.end+1), err)
-			}
+		if err := f.replayObject(entry, l.end+1); err != nil {
+			return fmt.Errorf("apply %s%s: %w", l.prefix, logName(l.end+1), err)
 		}
 		l.advance(len(entry.payload))
 	}
 	return nil
+}
+
+func (f *Follower) replayObject(o object, position uint64) error {
+	if len(o.payload) == 0 {
+		f.firstFence = min(f.firstFence, position)
+		return nil
+	}
+	content := flush{batches: [][]byte{o.payload}}
+	if o.isFlush {
+		var err error
+		if content, err = decodeFlush(o.payload); err != nil {
+			return err
+		}
+	}
+	f.link = link{nodeLog: content.nodeLog, position: position}
+	return f.apply(content.batches)
+}
+
+func (f *Follower) apply(batches [][]byte) error {
+	for _, batch := range batches {
+		if err := f.replay.Apply(batch); err != nil {
+			f.loaded = false
+			return err
+		}
+	}
+	return nil
+}
+
+// replayLinked applies the batches that the linked node log has for the region. After ErrDamaged,
+// it has applied the batches before the damage.
+func (f *Follower) replayLinked(ctx context.Context) ([][]byte, error) {
+	if f.log.node == nil {
+		return nil, errors.New("the log links to a node log, which this program doesn't read")
+	}
+	batches, err := f.log.node.linkedBatches(ctx, f.log.objects, f.link)
+	if applyErr := f.apply(batches); applyErr != nil {
+		return nil, fmt.Errorf("apply node log %016x: %w", f.link.nodeLog, applyErr)
+	}
+	return batches, err
+}
+
+// adoptLinked copies the linked batches into the region's own log. That also fails a slow opener,
+// which may have read the node log during its deletion.
+func (f *Follower) adoptLinked(ctx context.Context) error {
+	batches, err := f.replayLinked(ctx)
+	if err != nil {
+		return err
+	}
+	return f.log.exclusively(ctx, func() error { return f.log.flush(ctx, batches, len(batches) > 0) })
 }

@@ -3,11 +3,8 @@ package objectlog
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"sync"
-
-	"github.com/metasrv/metasrv/client/datanode/shared"
 )
 
 // prefetcher reads a sequence of objects that must all exist, with several requests in flight.
@@ -38,10 +35,7 @@ func (s objects) prefetch(ctx context.Context, count uint64, window int, name fu
 				return
 			}
 			p.running.Go(func() {
-				o, err := s.read(p.ctx, name(i))
-				if errors.Is(err, shared.ErrNotFound) {
-					err = fmt.Errorf("%w: %w", ErrDamaged, err)
-				}
+				o, err := s.readListed(p.ctx, name(i))
 				result <- readResult{o, err}
 			})
 		}
@@ -85,7 +79,8 @@ func (r *partReader) Read(p []byte) (int, error) {
 		}
 		var part object
 		part, r.err = r.parts.next()
-		r.unread, r.bytes = part.payload, r.bytes+int64(len(part.payload))
+		r.unread = part.payload
+		r.bytes += int64(len(part.payload))
 	}
 	n := copy(p, r.unread)
 	r.unread = r.unread[n:]

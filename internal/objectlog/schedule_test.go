@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -46,16 +47,29 @@ func testConfig(store shared.Store) Config {
 	return Config{Store: store, Prefix: testPrefix, MinLogBytes: 2 * requestCost, PartBytes: 64}
 }
 
+func testNodeConfig(store shared.Store, interval time.Duration) NodeConfig {
+	return NodeConfig{Store: store, Root: func() string { return "1/" }, Interval: interval, Logger: slog.New(slog.DiscardHandler)}
+}
+
 // schedule runs writers that know no lease, so only the log keeps them apart.
 type schedule struct {
-	t       *testing.T
-	store   *storetest.Memory
-	running sync.WaitGroup
+	t     *testing.T
+	store *storetest.Memory
+	// running counts the writers, and late the requests that are still on their way.
+	running, late sync.WaitGroup
 
 	mu     sync.Mutex
 	random *rand.Rand
 	// faultRate is the probability of each kind of fault in a call.
 	faultRate float64
+	// nodes has the processes. Each writer runs in one of them.
+	nodes []*Node
+}
+
+// scheduledRegion is one log of a schedule. schedule.mu guards it.
+type scheduledRegion struct {
+	*schedule
+	prefix string
 	// history is the longest state that an Open or an Append has confirmed.
 	history []string
 	// started and opened are the highest epochs in which Open was called, and has succeeded.
@@ -85,7 +99,7 @@ func (s *schedule) disturb(ctx context.Context, call storetest.Call) error {
 	delay()
 	defer delay()
 	if s.fault() {
-		s.running.Go(func() {
+		s.late.Go(func() {
 			time.Sleep(s.upTo(time.Second))
 			_ = call.Do()
 		})
@@ -115,12 +129,27 @@ func (f *flippingStore) Get(ctx context.Context, key string) ([]byte, error) {
 	return data, err
 }
 
-func (s *schedule) config() Config {
-	return testConfig(&flippingStore{Store: storetest.Intercept(s.store, s.disturb), s: s})
+func (s *schedule) faultyStore() shared.Store {
+	return &flippingStore{Store: storetest.Intercept(s.store, s.disturb), s: s}
+}
+
+func (s *schedule) anyNode() *Node { return s.nodes[s.intN(len(s.nodes))] }
+
+func (s *scheduledRegion) config() Config {
+	cfg := testConfig(s.faultyStore())
+	cfg.Prefix = s.prefix
+	cfg.Node = s.anyNode()
+	cfg.CheckLease = func() error {
+		if s.intN(4) == 0 {
+			return errors.New("no lease")
+		}
+		return nil
+	}
+	return cfg
 }
 
 // confirm checks that all confirmed states are prefixes of one history.
-func (s *schedule) confirm(what string, epoch uint64, batches []string) {
+func (s *scheduledRegion) confirm(what string, epoch uint64, batches []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if n := min(len(batches), len(s.history)); !slices.Equal(batches[:n], s.history[:n]) {
@@ -131,14 +160,24 @@ func (s *schedule) confirm(what string, epoch uint64, batches []string) {
 	}
 }
 
-// open returns nil if a higher epoch has fenced the opening.
-func (s *schedule) open(cfg Config, epoch uint64) (*Log, *state) {
+// open returns nil if a higher epoch has fenced the opening. It first follows the log for some
+// rounds.
+func (s *scheduledRegion) open(cfg Config, epoch uint64, rounds int) (*Log, *state) {
+	st := &state{}
+	follower := Follow(cfg, st.replay())
+	for range rounds {
+		ctx, cancel := s.impatient(4)
+		if err := follower.CatchUp(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, ErrOvertaken) {
+			s.t.Errorf("the follower of epoch %d: %v", epoch, err)
+		}
+		cancel()
+		time.Sleep(s.upTo(100 * time.Millisecond))
+	}
 	s.mu.Lock()
 	s.started = max(s.started, epoch)
 	confirmed, opened := len(s.history), s.opened
 	s.mu.Unlock()
-	st := &state{}
-	l, err := Open(s.t.Context(), cfg, epoch, st.replay())
+	l, err := follower.Open(s.t.Context(), epoch)
 	if err == nil {
 		s.confirm("Open", epoch, st.batches)
 	}
@@ -146,6 +185,7 @@ func (s *schedule) open(cfg Config, epoch uint64) (*Log, *state) {
 	defer s.mu.Unlock()
 	switch {
 	case errors.Is(err, ErrFenced) && s.started > epoch:
+	case errors.Is(err, ErrDamaged) && s.opened > epoch && strings.Contains(err.Error(), nodeLogFolder): // nobody needs that node log
 	case err != nil:
 		s.t.Errorf("epoch %d: %v", epoch, err)
 	case opened > epoch:
@@ -166,15 +206,18 @@ func (s *schedule) impatient(oneIn int) (context.Context, context.CancelFunc) {
 	return context.WithCancel(s.t.Context())
 }
 
-func (s *schedule) runWriter(epoch uint64) {
-	l, st := s.open(s.config(), epoch)
+func (s *scheduledRegion) runWriter(epoch uint64) {
+	l, st := s.open(s.config(), epoch, max(0, s.intN(6)-2))
 	if l == nil {
 		return
 	}
 	gaveUp := false
 	for i := range s.intN(20) {
 		batch := fmt.Sprintf("%d.%d", epoch, i)
-		ctx, cancel := s.impatient(5)
+		ctx, cancel := s.impatient(15)
+		if s.intN(2) == 0 {
+			defer l.AwaitSegment(ctx)()
+		}
 		err := l.Append(ctx, []byte(batch))
 		gaveUp = gaveUp || err != nil && ctx.Err() != nil
 		cancel()
@@ -199,7 +242,16 @@ func (s *schedule) runWriter(epoch uint64) {
 
 // checkpoint collects even after a failed upload.
 func (s *schedule) checkpoint(l *Log, st *state) {
-	snapshot, _ := l.Snapshot(st.write)
+	switch s.intN(4) { // Freeze must refuse a linked log by itself, and Append a failed one
+	case 0, 1:
+		_ = l.Unlink(s.t.Context())
+	case 2:
+		_ = l.MarkEnd(s.t.Context())
+	}
+	snapshot, err := l.Freeze((&state{slices.Clone(st.batches)}).write)
+	if err != nil {
+		return
+	}
 	s.running.Go(func() {
 		ctx, cancel := s.impatient(4)
 		defer cancel()
@@ -208,26 +260,50 @@ func (s *schedule) checkpoint(l *Log, st *state) {
 	})
 }
 
-func (s *schedule) run() {
-	const epochs = 12
-	create := func() {
-		if err := Create(s.t.Context(), s.config(), new(state).write); err != nil {
-			s.t.Error(err)
-		}
+const scheduledEpochs = 12
+
+func (s *scheduledRegion) create() {
+	if err := Create(s.t.Context(), s.config(), new(state).write); err != nil {
+		s.t.Error(err)
 	}
-	create()
-	for epoch := range uint64(epochs) {
+}
+
+func (s *scheduledRegion) startWriters() {
+	s.create()
+	for epoch := range uint64(scheduledEpochs) {
 		time.Sleep(s.upTo(400 * time.Millisecond))
 		s.running.Go(func() {
 			if s.intN(5) == 0 {
 				time.Sleep(s.upTo(time.Second))
-				create()
+				s.create()
 			}
 			s.runWriter(epoch + 1)
 		})
 	}
-	s.running.Wait()
-	l, st := s.open(testConfig(s.store), epochs+1)
+}
+
+// retireAtRandom retires node logs at any time, as purges do.
+func (s *schedule) retireAtRandom() {
+	for range s.intN(scheduledEpochs) {
+		time.Sleep(s.upTo(500 * time.Millisecond))
+		s.running.Go(func() {
+			ctx, cancel := s.impatient(4)
+			defer cancel()
+			n := s.anyNode()
+			logs, _ := n.listNodeLogs(ctx)
+			for id := range logs {
+				_ = n.retire(ctx, id, "")
+			}
+		})
+	}
+}
+
+// checkEnd opens the log without faults. A checkpoint must then replace all other objects.
+func (s *scheduledRegion) checkEnd() {
+	cfg := testConfig(s.store)
+	cfg.Prefix = s.prefix
+	cfg.Node = NewNode(testNodeConfig(s.store, 0))
+	l, st := s.open(cfg, scheduledEpochs+1, 0)
 	if l == nil {
 		return
 	}
@@ -235,11 +311,41 @@ func (s *schedule) run() {
 	if err := errors.Join(l.Checkpoint(s.t.Context(), snapshot), l.Collect(s.t.Context())); err != nil {
 		s.t.Error(err)
 	}
-	left, _ := shared.ListAll(s.t.Context(), s.store, testPrefix, "")
-	if left = slices.DeleteFunc(left, func(o shared.Object) bool { return o.Size == fenceBytes }); len(left) != 1+len(snapshot.parts) {
+	left, _ := shared.ListAll(s.t.Context(), s.store, s.prefix, "")
+	left = slices.DeleteFunc(left, func(o shared.Object) bool { return o.Size == fenceBytes })
+	if objects := max(1, (l.Bytes()+int64(cfg.PartBytes)-1)/int64(cfg.PartBytes)); int64(len(left)) != objects {
 		s.t.Errorf("a collection has left %v", left)
 	}
-	s.open(testConfig(s.store), epochs+2)
+	s.open(cfg, scheduledEpochs+2, 0)
+}
+
+// run runs two regions in three processes, of which the given number write node logs.
+func (s *schedule) run(batching int) {
+	ctx, stopNodes := context.WithCancel(s.t.Context())
+	var nodes sync.WaitGroup
+	for i := range 3 {
+		cfg := testNodeConfig(s.faultyStore(), 0)
+		if i < batching {
+			cfg.Interval = s.upTo(20 * time.Millisecond)
+		}
+		cfg.MinSegments = 1 + s.intN(20)
+		cfg.MaxAge = 200*time.Millisecond + s.upTo(2*time.Second)
+		n := NewNode(cfg)
+		s.nodes = append(s.nodes, n)
+		nodes.Go(func() { n.Run(ctx) })
+	}
+	regions := []*scheduledRegion{{schedule: s, prefix: testPrefix}, {schedule: s, prefix: "1/2/4/"}}
+	for _, r := range regions {
+		s.running.Go(r.startWriters)
+	}
+	s.running.Go(s.retireAtRandom)
+	s.running.Wait()
+	stopNodes()
+	nodes.Wait()
+	s.late.Wait()
+	for _, r := range regions {
+		r.checkEnd()
+	}
 }
 
 func TestRandomSchedules(t *testing.T) {
@@ -254,7 +360,7 @@ func TestRandomSchedules(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(n, 0))
 			s := &schedule{t: t, store: &storetest.Memory{PageSize: random.IntN(2) * (2 + random.IntN(30))}, random: random, faultRate: 0.01 + 0.05*random.Float64()}
-			if s.run(); t.Failed() {
+			if s.run(int(n % 4)); t.Failed() {
 				t.Logf("replay with SEED=%d", n)
 			}
 		})
