@@ -50,7 +50,8 @@ func (c *UnitCounter) drainCounts() usageCounts {
 	for _, r := range active {
 		if units := r.drainCounts(); units != (capacityUnits{}) {
 			total.node = total.node.plus(units)
-			total.regions[r.key] = total.regions[r.key].plus(units)
+			key := r.currentKey()
+			total.regions[key] = total.regions[key].plus(units)
 		}
 	}
 	return total
@@ -60,7 +61,8 @@ func (c *UnitCounter) drainCounts() usageCounts {
 // concurrent use.
 type ReplicaCounter struct {
 	parent *UnitCounter
-	key    replicaKey
+	// mu guards the replica in key.
+	key replicaKey
 
 	rcus, wcus atomic.Uint64
 	// cpu is the CPU time of queries, in ns. queries is the number of queries in progress.
@@ -71,6 +73,21 @@ type ReplicaCounter struct {
 	mu sync.Mutex
 	// queryTimers lists the running calls of Query.
 	queryTimers []*queryCPUTimer
+}
+
+// CountAs makes r count for the replica of other, which must be in the same region. It is for a
+// counter that was needed before its replica had an id.
+func (r *ReplicaCounter) CountAs(other *ReplicaCounter) {
+	key := other.currentKey()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.key.replica = key.replica
+}
+
+func (r *ReplicaCounter) currentKey() replicaKey {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.key
 }
 
 // Wrote counts a stored write whose rows total the given number of bytes. It charges one write

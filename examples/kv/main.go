@@ -22,6 +22,7 @@ func main() {
 	cfg.RegisterStartupFlags(flag.CommandLine)
 	cfg.RegisterTLSFlags(flag.CommandLine)
 	cfg.RegisterLogFlags(flag.CommandLine)
+	cfg.RegisterSharedFlags(flag.CommandLine)
 	flag.StringVar(&cfg.ListenAddr, "listen", "", "local `host:port`, if it differs from -addr")
 	flag.StringVar(&cfg.MetricsAddr, "metrics", "", "`host:port` for Prometheus")
 	location := flag.String("store", "", "keep the data in this shared `folder` or s3://BUCKET/PREFIX, instead of -dir")

@@ -2,13 +2,13 @@ package main
 
 import (
 	"crypto/sha256"
-	"encoding/gob"
 	"fmt"
 	"io"
 	"maps"
 	"slices"
 
 	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/gobmap"
 	"github.com/metasrv/metasrv/client/datanode/replicated"
 )
 
@@ -29,9 +29,12 @@ func (s store) Apply(key string, value []byte) ([]byte, error) {
 
 func (s store) Query(key string, _ []byte) ([]byte, error) { return s[key], nil }
 
-func (s store) Snapshot(w io.Writer) error { return gob.NewEncoder(w).Encode(s) }
+func (s store) Snapshot(w io.Writer) error { return gobmap.Encode(w, s) }
 
-func (s store) Restore(r io.Reader) error { return gob.NewDecoder(r).Decode(&s) }
+func (s store) Restore(r io.Reader) error { return gobmap.Decode(r, s) }
+
+// PrepareSnapshot is optional. With it, a checkpoint on shared storage copies no values.
+func (s store) PrepareSnapshot() func(io.Writer) error { return maps.Clone(s).Snapshot }
 
 // Hash is optional. With it, metactl region verify can compare the replicas.
 func (s store) Hash() ([]byte, error) {

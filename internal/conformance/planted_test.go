@@ -35,7 +35,7 @@ var basicFaults = map[string]fault{
 	"ignores the lease":      {Lease, "outage", leaderRules + "lease.go", "if lease.Valid {\n\t\treturn nil", "if lease.Granted {\n\t\treturn nil"},
 	"ignores the epoch":      {Epoch, "fencing", leaderRules + "replica.go", "return route.GetLeaderEpoch() > epoch", "return true"},
 	"acknowledges too early": {InSync, "follower", leaderRules + "write.go", "replicationTimeout+r.grace, r.hasWrite)", "0, func(*Follower) bool { return true })"},
-	"restores nothing":       {Durability, "restart", kvStore, "gob.NewDecoder(r).Decode(&s)", "nil"},
+	"restores nothing":       {Durability, "restart", kvStore, "gobmap.Decode(r, s)", "nil"},
 	"drops in quarantine": {
 		KeepData, "restore", "report.go",
 		"return client.ReplicaDescription{Table: s.Table, Config: s.Config}", "m.cfg.Store.Drop(m.ctx, s)",
@@ -59,25 +59,25 @@ var strictFaults = map[string]fault{
 	},
 	// The early snapshots are right, so only a transfer shows the fault before the last restart.
 	"empty snapshots": {
-		CatchUp, "snapshot", kvStore, "return gob.NewEncoder(w).Encode(s)",
-		"for _, v := range s { if len(v) > 100 { s = store{} } }; return gob.NewEncoder(w).Encode(s)",
+		CatchUp, "snapshot", kvStore, "return gobmap.Encode(w, s)",
+		"for _, v := range s { if len(v) > 100 { s = store{} } }; return gobmap.Encode(w, s)",
 	},
 }
 
 var sharedFaults = map[string]fault{
 	"ignores the route's epoch": {Route, "creation", "shared/request.go", "case epoch != o.info.Epoch || ", "case "},
-	"restores nothing":          {Durability, "wipe", kvStore, "gob.NewDecoder(r).Decode(&s)", "nil"},
+	"restores nothing":          {Durability, "wipe", kvStore, "gobmap.Decode(r, s)", "nil"},
 	"ignores the lease":         {Lease, "outage", "shared/opening.go", "o.info.Epoch).Valid", "o.info.Epoch).Granted"},
 	"collects fences":           {Fence, "late-put", objectLog + "checkpoint.go", " && o.Size != fenceBytes", ""},
 	"collects later manifests": {
 		Fence, "late-delete", objectLog + "checkpoint.go", "(manifestFolder, o.Key); ok && position < durable", "(manifestFolder, o.Key); ok && position != durable",
 	},
-	"trusts a freed number": {Fence, "late-opener", objectLog + "open.go", " && latest == base", ""},
+	"trusts a freed number": {Fence, "late-opener", objectLog + "open.go", " && latest < f.firstFence", ""},
 	"ignores broken connections": {
 		Durability, "lost-put", "shared/s3/s3.go", "case status == http.StatusPreconditionFailed:", "case status == 0:\nreturn nil\ncase status == http.StatusPreconditionFailed:",
 	},
 	"creates missing regions": {
-		Store, "lost-region", "replicated/shared_engine.go", "r.log, err = objectlog.Open(", "_ = e.Create(ctx, info)\nr.log, err = objectlog.Open(",
+		Store, "lost-region", "replicated/shared_engine.go", "r.log, err = follower.Open(", "_ = e.Create(ctx, info)\nr.log, err = follower.Open(",
 	},
 	"one id for all stores": {Store, "other-store", "shared/join.go", "1+mathrand.Int64N(", "1+0*mathrand.Int64N("},
 	"trusts its store":      {Store, "bad-store", "shared/join.go", "range raceCount {", "range 0 {"},

@@ -11,6 +11,7 @@ import (
 	"context"
 	"io"
 	"net"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
@@ -33,6 +34,14 @@ type StateMachine interface {
 	Snapshot(w io.Writer) error
 	// Restore reads a snapshot into an empty state machine.
 	Restore(r io.Reader) error
+}
+
+// SnapshotPreparer is a StateMachine that can write a snapshot beside later writes. RunShared then
+// uploads its checkpoints without a copy in memory, and the writes don't wait for them.
+type SnapshotPreparer interface {
+	// PrepareSnapshot returns a function that writes what Snapshot would write now. It must be
+	// quick, and may run beside Query. The function is called once, beside any method but Close.
+	PrepareSnapshot() func(io.Writer) error
 }
 
 // ErrRefused is the error of Client for an error of Apply or Query. It has their message.
@@ -78,6 +87,11 @@ type Config struct {
 	// followers, so that they need no snapshots. Near it, states are saved earlier than the two
 	// settings above say. The default is a sixth of the disk, up to 8 GiB.
 	MaxLogBytes int64
+	// BatchInterval makes RunShared store the writes of all regions together, in at most one object
+	// per interval. That costs far fewer requests, and a write waits up to the interval longer. It
+	// is at most a second. With 0, each region stores its writes at once. Release 0.4.0 can't open
+	// regions with batched writes.
+	BatchInterval time.Duration
 	// Metrics gets the Prometheus metrics of the datanode. It may be nil.
 	Metrics prometheus.Registerer
 	// MetricsAddr is a host:port at which /metrics has them, over plain HTTP. It may be empty.

@@ -3,12 +3,14 @@ package replicated
 import (
 	"context"
 	"errors"
+	"flag"
 	"sync"
 	"time"
 
 	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/conns"
 	"github.com/metasrv/metasrv/client/datanode/internal/callstream"
@@ -16,6 +18,15 @@ import (
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
+
+// maxBatchInterval is short enough for the timeouts of clients and handovers.
+const maxBatchInterval = time.Second
+
+// RegisterSharedFlags adds the flag -batch-interval, for RunShared.
+func (c *Config) RegisterSharedFlags(flags *flag.FlagSet) {
+	flags.DurationVar(&c.BatchInterval, "batch-interval", c.BatchInterval,
+		"on shared storage, store the writes of all regions in one object per `interval`, such as 100ms; 0: each region stores its writes at once")
+}
 
 // RunShared is like Run, but the log and the snapshots of each region are in store. The datanode
 // needs no disk, and any datanode of the same store can take its regions over. It serves only the
@@ -35,6 +46,9 @@ func runShared(ctx context.Context, cfg Config, store shared.Store, newMachine f
 	if err := (&shared.Config{Config: cfg.Config, Store: store}).Validate(); err != nil {
 		return err
 	}
+	if cfg.BatchInterval < 0 || cfg.BatchInterval > maxBatchInterval {
+		return metasrv.InvalidArgument("batch-interval", "is %s, but must be between 0 and %s", cfg.BatchInterval, maxBatchInterval)
+	}
 	if err := cfg.prepareConnections(); err != nil {
 		return err
 	}
@@ -45,7 +59,7 @@ func runShared(ctx context.Context, cfg Config, store shared.Store, newMachine f
 	}
 	engine := &objectEngine{
 		process: &s.process, store: store, newMachine: newMachine, minLogBytes: cfg.SnapshotBytes,
-		snapshotMemory: semaphore.NewWeighted(snapshotBudget), stopBegan: ctx,
+		snapshotMemory: semaphore.NewWeighted(snapshotBudget), stopBegan: ctx, preloads: map[metasrv.RegionID]*preload{},
 	}
 	cfg.ReportProgram = engine.reportProgram
 	node, err := shared.NewNode(ctx, shared.Config{Config: cfg.Config, Store: store}, engine)
@@ -71,11 +85,13 @@ func runShared(ctx context.Context, cfg Config, store shared.Store, newMachine f
 	defer release()
 	engine.saving = saving
 	engine.cohortVersion = node.DataVersion
+	stopBackground := engine.startBackground(ctx, node.Self().Cluster, cfg.BatchInterval)
 	err = s.serve(cfg, register, func(*sync.WaitGroup) error { return node.Run(running) })
 	if err != nil || s.failed.Load() {
 		release()
 	}
 	engine.awaitClosing()
+	stopBackground()
 	if err == nil && ctx.Err() == nil {
 		err = context.Cause(running)
 	}

@@ -4,12 +4,16 @@ import (
 	"bufio"
 	"context"
 	"errors"
+	"fmt"
 	"io"
+	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/shared"
 	"github.com/metasrv/metasrv/internal/objectlog"
@@ -17,9 +21,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// objectEngine is a shared.Engine and a shared.Creator that keeps state machines in object logs. A
-// batch is an AppendRequest with entries, outcomes and a build. A snapshot is like the file of a
-// replica.
+// objectEngine is a shared.Engine that keeps state machines in object logs. A batch is an
+// AppendRequest with entries, outcomes and a build. A snapshot is like the file of a replica.
 type objectEngine struct {
 	*process
 	store       shared.Store
@@ -36,10 +39,44 @@ type objectEngine struct {
 	// that a region has had.
 	cohortVersion func() uint32
 	dataVersion   atomic.Uint64
+	// nodeLogs batches the writes of all regions, and reads the batches of other processes.
+	nodeLogs *objectlog.Node
+	// background ends after the regions are closed.
+	background context.Context
+
+	mu sync.Mutex
+	// preloads has the regions that are about to move here.
+	preloads map[metasrv.RegionID]*preload
 }
 
+// startBackground starts the work that belongs to no open region.
+func (e *objectEngine) startBackground(ctx context.Context, cluster func() uint64, batchInterval time.Duration) (stop func()) {
+	root := func() string {
+		if id := cluster(); id != 0 {
+			return fmt.Sprintf("%d/", id)
+		}
+		return ""
+	}
+	e.nodeLogs = objectlog.NewNode(objectlog.NodeConfig{Store: e.store, Root: root, Interval: batchInterval, Logger: e.logger})
+	background, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	e.background = background
+	var running sync.WaitGroup
+	running.Go(func() { e.nodeLogs.Run(background) })
+	return func() {
+		cancel()
+		running.Wait()
+	}
+}
+
+var (
+	_ shared.Creator      = (*objectEngine)(nil)
+	_ shared.Preloader    = (*objectEngine)(nil)
+	_ shared.Recoverer    = (*objectEngine)(nil)
+	_ shared.MovePreparer = (*sharedRegion)(nil)
+)
+
 func (e *objectEngine) logConfig(info shared.RegionInfo) objectlog.Config {
-	return objectlog.Config{Store: e.store, Prefix: info.Prefix, MinLogBytes: e.minLogBytes}
+	return objectlog.Config{Store: e.store, Prefix: info.Prefix, MinLogBytes: e.minLogBytes, Node: e.nodeLogs}
 }
 
 func (e *objectEngine) emptyMachine(info shared.RegionInfo, isNew bool) memoryMachine {
@@ -49,20 +86,41 @@ func (e *objectEngine) emptyMachine(info shared.RegionInfo, isNew bool) memoryMa
 
 // Create stores the snapshot of an empty machine, with the schema that the region keeps for life.
 func (e *objectEngine) Create(ctx context.Context, info shared.RegionInfo) error {
-	machine, header := e.emptyMachine(info, true), &datanodepb.SnapshotHeader{Schema: info.Table.GetSchema()}
+	return objectlog.Create(ctx, e.logConfig(info), func(w io.Writer) error { return e.writeEmptySnapshot(w, info) })
+}
+
+func (e *objectEngine) writeEmptySnapshot(w io.Writer, info shared.RegionInfo) error {
+	machine := e.emptyMachine(info, true)
+	header := &datanodepb.SnapshotHeader{Schema: info.Table.GetSchema()}
 	machine.setVersion(e.build.lowestVersion())
 	machine.setSchema(header.GetSchema())
-	err := objectlog.Create(ctx, e.logConfig(info), func(w io.Writer) error { return encodeSnapshot(w, machine.describe(header), machine.writeTo) })
+	err := encodeSnapshot(w, machine.describe(header), machine.writeTo)
 	return errors.Join(err, machine.close())
 }
 
+// newRegion returns a region without a state, and the functions that give it one.
+func (e *objectEngine) newRegion(info shared.RegionInfo) (*sharedRegion, objectlog.Replay) {
+	r := &sharedRegion{engine: e, info: info, turn: make(chan struct{}, 1), queued: make(chan struct{}, 1), due: make(chan struct{}, 1)}
+	return r, objectlog.Replay{Restore: r.restore, Apply: r.replay}
+}
+
+// follow returns a region without a state, and a follower of its log.
+func (e *objectEngine) follow(info shared.RegionInfo) (*sharedRegion, *objectlog.Follower) {
+	r, replay := e.newRegion(info)
+	cfg := e.logConfig(info)
+	cfg.CheckLease = func() error { return r.info.CheckLease() } // Open replaces r.info
+	return r, objectlog.Follow(cfg, replay)
+}
+
 func (e *objectEngine) Open(ctx context.Context, info shared.RegionInfo) (_ *sharedRegion, err error) {
-	r := &sharedRegion{engine: e, info: info, opening: ctx, turn: make(chan struct{}, 1), queued: make(chan struct{}, 1), due: make(chan struct{}, 1)}
-	r.log, err = objectlog.Open(ctx, e.logConfig(info), info.Epoch, objectlog.Replay{Restore: r.restore, Apply: r.replay})
-	if err == nil {
-		err = r.finishReplay(ctx)
-	}
+	r, follower := e.takePreloaded(ctx, info)
+	r.opening = ctx
+	r.log, err = follower.Open(ctx, info.Epoch)
 	if err != nil {
+		return nil, errors.Join(err, r.machine.close())
+	}
+	if err := r.finishReplay(ctx); err != nil {
+		r.log.Close()
 		return nil, errors.Join(err, r.machine.close())
 	}
 	r.storing, r.release = e.storeContext(ctx)
@@ -76,8 +134,38 @@ func (e *objectEngine) reportProgram() *metasrvpb.ProgramReport {
 	return &metasrvpb.ProgramReport{StoredDataVersion: uint32(e.dataVersion.Load())}
 }
 
-// Purge has nothing to do, because the Node deletes the objects of the table.
-func (e *objectEngine) Purge(context.Context, shared.TableInfo) error { return nil }
+// Purge removes the table's writes from the node logs. The Node deletes its other objects.
+func (e *objectEngine) Purge(ctx context.Context, table shared.TableInfo) error {
+	return e.nodeLogs.Purge(ctx, table.Prefix)
+}
+
+// Recover implements shared.Recoverer. It keeps the writes before the first damaged object.
+func (e *objectEngine) Recover(ctx context.Context, info shared.RegionInfo, task *metasrvpb.StoreTask_RecoverRegion) (_ *metasrvpb.StoreDamage, err error) {
+	r, replay := e.newRegion(info)
+	defer func() { err = errors.Join(err, r.machine.close()) }()
+	damage, err := objectlog.Examine(ctx, e.logConfig(info), replay)
+	if damage == nil {
+		return nil, err
+	}
+	found := &metasrvpb.StoreDamage{Cause: strings.ToValidUTF8(fmt.Sprintf("%.500s", damage.Cause), "?"), Empty: damage.LostCheckpoint}
+	write := func(w io.Writer) error { return e.writeEmptySnapshot(w, info) }
+	if !damage.LostCheckpoint {
+		if err := r.apply(r.unreplayed, nil); err != nil {
+			return nil, err
+		}
+		found.KeptWrites = r.progress.applied.Seq
+		write = func(w io.Writer) error { return encodeSnapshot(w, r.snapshotHeader(), r.machine.writeTo) }
+	}
+	if !task.GetAcceptDataLoss() || damage.LostCheckpoint && !task.GetRecreateEmpty() {
+		return found, nil
+	}
+	if err := damage.Overwrite(ctx, info.Epoch, write); err != nil {
+		return nil, err
+	}
+	e.logger.Warn("a damaged region was recovered with a loss of data", "region_id", info.Region, "kept_writes", found.KeptWrites, "cause", damage.Cause)
+	found.Recovered = true
+	return found, nil
+}
 
 // restore replaces the state of a region that is opening.
 func (r *sharedRegion) restore(snapshot io.Reader) error {

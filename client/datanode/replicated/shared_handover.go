@@ -67,6 +67,7 @@ func (e *objectEngine) Close(ctx context.Context, r *sharedRegion) error {
 	e.closing.Go(func() {
 		defer signal(ready)
 		defer r.release()
+		defer r.log.Close()
 		r.work.Wait()
 		if e.isHandedOver(r.opening) {
 			r.saveForNextOwner(ready)
@@ -87,7 +88,7 @@ func awaitHandover(ctx context.Context, ready <-chan struct{}) {
 	}
 }
 
-// saveForNextOwner records the last outcomes. It also stores a checkpoint if the datanode stops, or
+// saveForNextOwner finishes the region's log. It also stores a checkpoint if the datanode stops, or
 // if the next owner may be unable to apply the log. It signals ready when that owner may go on.
 func (r *sharedRegion) saveForNextOwner(ready chan<- struct{}) {
 	defer signal(ready)
@@ -102,7 +103,7 @@ func (r *sharedRegion) saveForNextOwner(ready chan<- struct{}) {
 		}
 		unsaved = r.progress.applied.Seq > r.checkpointSeq.Load()
 		mayBeNeeded = !r.engine.build.versions.IsDeclared() || uint64(r.progress.version) > r.checkpointVersion.Load()
-		return r.recordOutcomes(ctx)
+		return r.finishOwnLog(ctx)
 	})
 	awaited := mayBeNeeded && r.log.Bytes() <= maxAwaitedBytes
 	if !awaited {

@@ -3,8 +3,6 @@ package replicated
 import (
 	"bytes"
 	"context"
-	"errors"
-	"io"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -19,13 +17,8 @@ import (
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
-const (
-	// snapshotBudget limits the memory of the snapshots that a node uploads at a time. A snapshot
-	// counts as at least minSnapshotWeight, and as at most half of the budget.
-	snapshotBudget, minSnapshotWeight = 256 << 20, 4 << 20
-	// idleExpiry is how long a region is idle before it lets its write ids expire.
-	idleExpiry = writeids.Lifetime + 2*time.Second
-)
+// idleExpiry is how long a region is idle before it lets its write ids expire.
+const idleExpiry = writeids.Lifetime + 2*time.Second
 
 // sharedRegion is a state machine on an object log, in one epoch. A write is applied only after the
 // log has it, so reads rarely wait for a request to the store.
@@ -53,6 +46,8 @@ type sharedRegion struct {
 	unrecorded  *datanodepb.Outcomes
 	unconfirmed bool
 	held        []*queuedWrite
+	// unlinking is true while batches must bypass the node log.
+	unlinking bool
 
 	// mu guards the state. Changes also need the turn.
 	mu       sync.RWMutex
@@ -154,6 +149,9 @@ func (r *sharedRegion) recordIdleOutcomes() error {
 // commitGroup commits the waiting writes. If one is refused, they are held until the next batch has
 // recorded that.
 func (r *sharedRegion) commitGroup() error {
+	if waiting := r.queue.bytes(); waiting > 0 && waiting < batchBytes {
+		defer r.log.AwaitSegment(r.opening)() // later writes join the group meanwhile
+	}
 	group, now := r.queue.take(func(*queuedWrite) bool { return true }), time.Now()
 	if len(group) > 0 {
 		signal(r.queued) // a group has a limit, so writes may be left
@@ -216,7 +214,11 @@ func (r *sharedRegion) store(ctx context.Context, entries []*datanodepb.Entry) e
 		return err
 	}
 	began := time.Now()
-	if err := r.log.Append(ctx, data); err != nil {
+	appendBatch := r.log.Append
+	if r.unlinking {
+		appendBatch = r.log.AppendAndUnlink
+	}
+	if err := appendBatch(ctx, data); err != nil {
 		return r.resign(err)
 	}
 	r.engine.metrics.observeSync(len(data), time.Since(began))
@@ -268,68 +270,4 @@ func (r *sharedRegion) scan(ctx context.Context, start, end string, yield func(s
 		return errNoScanner
 	}
 	return r.read(ctx, "Scan", func() error { return scanner.Scan(start, end, yield) })
-}
-
-// takeCheckpoints stores the checkpoints that are due, until ctx is done.
-func (r *sharedRegion) takeCheckpoints(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-r.due:
-		}
-		// The signal may be older than the last snapshot. Without a lease, the table may be purged.
-		if !r.log.CheckpointDue() || r.info.CheckLease() != nil {
-			continue
-		}
-		err := r.checkpoint(ctx)
-		if err == nil {
-			err = r.log.Collect(ctx)
-		}
-		if errors.Is(err, ErrEngineFailed) {
-			r.info.Resign(err)
-		} else if err != nil && ctx.Err() == nil {
-			r.machine.logger.Error("a checkpoint or its collection has failed, so the log keeps growing", "error", err)
-		}
-	}
-}
-
-// checkpoint stops writes only while it copies the state to memory.
-func (r *sharedRegion) checkpoint(ctx context.Context) error {
-	weight := min(max(r.log.Bytes(), minSnapshotWeight), snapshotBudget/2)
-	if err := r.engine.snapshotMemory.Acquire(ctx, weight); err != nil {
-		return err
-	}
-	defer r.engine.snapshotMemory.Release(weight)
-	var snapshot *objectlog.Snapshot
-	var header *datanodepb.SnapshotHeader
-	err := r.withFinalState(ctx, func(current *datanodepb.SnapshotHeader) (err error) {
-		header = current
-		snapshot, err = r.log.Snapshot(func(w io.Writer) error { return encodeSnapshot(w, header, r.machine.writeTo) })
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	if err := r.log.Checkpoint(ctx, snapshot); err != nil {
-		return err
-	}
-	r.noteCheckpoint(header)
-	return nil
-}
-
-// withFinalState calls save with the turn, and with the header for a snapshot. The state is the
-// same for every owner, because a late checkpoint still counts.
-func (r *sharedRegion) withFinalState(ctx context.Context, save func(*datanodepb.SnapshotHeader) error) error {
-	return r.withTurn(ctx, func() error {
-		if err := r.recordOutcomes(r.storing); err != nil {
-			return err
-		}
-		return save(r.machine.describe(r.progress.freeze().header()))
-	})
-}
-
-func (r *sharedRegion) noteCheckpoint(header *datanodepb.SnapshotHeader) {
-	raise(&r.checkpointSeq, header.GetSequence())
-	raise(&r.checkpointVersion, uint64(header.GetDataVersion()))
 }

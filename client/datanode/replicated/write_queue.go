@@ -84,6 +84,16 @@ func (q *writeQueue) endTurn() (gotTurn bool) {
 
 func (q *writeQueue) isEmpty() bool { return q.firstRoute() == nil }
 
+// bytes returns the size of the keys and values of the waiting writes, and one more byte for each.
+func (q *writeQueue) bytes() (total int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, w := range q.waiting {
+		total += 1 + len(w.GetKey()) + len(w.GetValue())
+	}
+	return total
+}
+
 // firstRoute returns the route of the oldest write, or nil.
 func (q *writeQueue) firstRoute() *datanode.Route {
 	q.mu.Lock()

@@ -47,6 +47,29 @@ type HandoverPreparer interface {
 	PrepareHandover(ctx context.Context)
 }
 
+// Preloader is an Engine that loads a region before a planned move, while the old owner still
+// serves it. Clients then wait only briefly, and a region that can't be loaded stays where it is.
+type Preloader interface {
+	// Preload loads a region, and returns when it has caught up. It must neither fence the owner
+	// nor change the region. The engine keeps the result for an Open, and discards it after about a
+	// minute without one. info.Epoch is the owner's epoch, and info.Units counts for no replica.
+	Preload(ctx context.Context, info RegionInfo) error
+}
+
+// MovePreparer is a region that takes part in a Preload on another node.
+type MovePreparer interface {
+	// PrepareMove is called before the Preload, beside requests. With repair, a Preload has failed,
+	// and the region should store its whole state again.
+	PrepareMove(ctx context.Context, repair bool) error
+}
+
+// Recoverer is a Preloader that supports metactl region recover.
+type Recoverer interface {
+	// Recover examines a region that no node can open, and returns nil if its objects are intact.
+	// It gives up writes only as far as task allows. info.Epoch may belong to a failed opening.
+	Recover(ctx context.Context, info RegionInfo, task *metasrvpb.StoreTask_RecoverRegion) (*metasrvpb.StoreDamage, error)
+}
+
 // TableInfo identifies the table that Engine.Purge deletes.
 type TableInfo struct {
 	Cluster uint64

@@ -46,23 +46,30 @@ func errNoReplica(region, replica uint64) error {
 
 // regionInfo describes the region of config. It refuses a region that this node can't own.
 func (n *Node[R]) regionInfo(table *metasrvpb.Table, config *metasrvpb.RegionConfig) (RegionInfo, error) {
-	region, replicas := metasrv.RegionID(config.GetRegionId()), config.GetReplicas()
+	replicas, owner := config.GetReplicas(), config.GetLeaderReplicaId()
+	info, err := n.replicaInfo(table, metasrv.RegionID(config.GetRegionId()), metasrv.ReplicaID(owner), config.GetLeaderEpoch())
+	if err == nil && (info.Epoch == 0 || owner == 0 || len(replicas) != 1 || replicas[0].GetReplicaId() != owner) {
+		return RegionInfo{}, metasrv.InvalidArgument("config", "must have a leader_epoch, and the leader as its only replica")
+	}
+	return info, err
+}
+
+// replicaInfo describes a region of this node's store. replica may be 0.
+func (n *Node[R]) replicaInfo(table *metasrvpb.Table, region metasrv.RegionID, replica metasrv.ReplicaID, epoch uint64) (RegionInfo, error) {
 	switch {
 	case table.GetId() == 0 || table.GetId() != uint64(region.Table()):
 		return RegionInfo{}, metasrv.InvalidArgument("table", "is missing, or doesn't have region %s", region)
 	case table.GetSharedStoreId() != n.store.id:
 		return RegionInfo{}, metasrv.InvalidArgument("table.shared_store_id", "is %d, but node %s serves only tables in shared store %d",
 			table.GetSharedStoreId(), n.cfg.ID, n.store.id)
-	case config.GetLeaderEpoch() == 0 || config.GetLeaderReplicaId() == 0 || len(replicas) != 1 || replicas[0].GetReplicaId() != config.GetLeaderReplicaId():
-		return RegionInfo{}, metasrv.InvalidArgument("config", "must have a leader_epoch, and the leader as its only replica")
 	}
 	if err := n.checkRegistered(); err != nil {
 		return RegionInfo{}, err
 	}
 	return RegionInfo{
-		Cluster: n.clusterID(), Table: table, Region: region, Epoch: config.GetLeaderEpoch(),
+		Cluster: n.clusterID(), Table: table, Region: region, Epoch: epoch,
 		Prefix: fmt.Sprintf("%s%d/", tableInfo(n.clusterID(), region.Table()).Prefix, region.Number()),
-		Units:  n.cfg.Units.Replica(region, metasrv.ReplicaID(config.GetLeaderReplicaId())),
+		Units:  n.cfg.Units.Replica(region, replica),
 	}, nil
 }
 

@@ -112,7 +112,7 @@ func (n *Node[R]) heartbeatConfig() client.HeartbeatConfig {
 		NodeInfo: &metasrvpb.NodeInfo{
 			Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, Version: n.cfg.Version, Labels: n.cfg.Labels,
 			Capacity: cmp.Or(n.cfg.Capacity, n.meter.Capacity()), SharedStoreId: n.store.id, SharedStoreLocation: n.cfg.storeLocation(),
-			Abilities: []metasrvpb.Ability{metasrvpb.Ability_ABILITY_SHARED_STORAGE},
+			Abilities: n.abilities(),
 			Build:     n.cfg.Build, DataVersions: n.cfg.DataVersions.Proto(),
 			// Each process is new storage, so that it inherits no epoch.
 			StorageUuid: uuid.NewString(),
@@ -125,6 +125,14 @@ func (n *Node[R]) heartbeatConfig() client.HeartbeatConfig {
 			}
 		},
 	}
+}
+
+func (n *Node[R]) abilities() []metasrvpb.Ability {
+	abilities := []metasrvpb.Ability{metasrvpb.Ability_ABILITY_SHARED_STORAGE}
+	if _, ok := n.engine.(Preloader); ok {
+		abilities = append(abilities, metasrvpb.Ability_ABILITY_PRELOAD)
+	}
+	return abilities
 }
 
 // Run connects the node with metasrv. When ctx is done, it hands the node's regions over, and

@@ -66,6 +66,11 @@ func (n *Node[R]) serve(ctx context.Context, route *datanode.Route, handle func(
 	if err != nil {
 		return err
 	}
+	return o.handle(ctx, handle)
+}
+
+// handle runs a request, whose context ends with the opening.
+func (o *opening[R]) handle(ctx context.Context, request func(context.Context, *opening[R]) error) error {
 	if err := o.admit(); err != nil {
 		return err
 	}
@@ -73,7 +78,7 @@ func (n *Node[R]) serve(ctx context.Context, route *datanode.Route, handle func(
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(o.ctx, cancel)()
-	return handle(ctx, o)
+	return request(ctx, o)
 }
 
 // awaitOpen returns the opening that route names, once it is open or has ended.

@@ -23,8 +23,54 @@ func (n *Node[R]) runStoreTask(ctx context.Context, task *metasrvpb.StoreTask) (
 		}
 		tables, err := n.catalog.list(ctx, metasrv.TableID(t.ListTables.GetAfterTableId()))
 		return &metasrvpb.StoreTaskResult{Tables: tables}, err
+	case *metasrvpb.StoreTask_PrepareMove_:
+		return nil, n.prepareMove(ctx, t.PrepareMove)
+	case *metasrvpb.StoreTask_PreloadRegion_:
+		return nil, n.preload(ctx, t.PreloadRegion)
+	case *metasrvpb.StoreTask_RecoverRegion_:
+		damage, err := n.recoverRegion(ctx, t.RecoverRegion)
+		return &metasrvpb.StoreTaskResult{Damage: damage}, err
 	}
 	return nil, errors.New("this datanode doesn't know the task")
+}
+
+// prepareMove runs like a request of the region.
+func (n *Node[R]) prepareMove(ctx context.Context, task *metasrvpb.StoreTask_PrepareMove) error {
+	region := metasrv.RegionID(task.GetRegionId())
+	o := n.lookup(region)
+	if o == nil || o.info.Epoch != task.GetLeaderEpoch() {
+		return fmt.Errorf("region %s is not on this datanode in epoch %d", region, task.GetLeaderEpoch())
+	}
+	return o.handle(ctx, func(ctx context.Context, o *opening[R]) error {
+		if preparer, ok := any(o.region).(MovePreparer); ok && !o.isRetained() {
+			return preparer.PrepareMove(ctx, task.GetRepair())
+		}
+		return nil
+	})
+}
+
+func (n *Node[R]) preload(ctx context.Context, task *metasrvpb.StoreTask_PreloadRegion) error {
+	info, err := n.replicaInfo(task.GetTable(), metasrv.RegionID(task.GetRegionId()), 0, task.GetLeaderEpoch())
+	preloader, ok := n.engine.(Preloader)
+	if err != nil || !ok || info.Table.GetState() == metasrvpb.TableState_TABLE_STATE_RETAINED {
+		return err
+	}
+	return preloader.Preload(ctx, info)
+}
+
+func (n *Node[R]) recoverRegion(ctx context.Context, task *metasrvpb.StoreTask_RecoverRegion) (*metasrvpb.StoreDamage, error) {
+	recoverer, ok := n.engine.(Recoverer)
+	if !ok {
+		return nil, errors.New("the engine of this datanode can't recover a region")
+	}
+	info, err := n.replicaInfo(task.GetTable(), metasrv.RegionID(task.GetRegionId()), 0, task.GetLeaderEpoch())
+	if err != nil {
+		return nil, err
+	}
+	if err := n.catalog.checkNotPurged(ctx, info.Region.Table()); err != nil {
+		return nil, err
+	}
+	return recoverer.Recover(ctx, info, task)
 }
 
 // purge deletes a table. The tombstone comes first, so that no node opens what is left of the
