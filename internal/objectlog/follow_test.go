@@ -1,0 +1,109 @@
+package objectlog
+
+import (
+	"errors"
+	"io"
+	"slices"
+	"testing"
+
+	"github.com/metasrv/metasrv/internal/devtools/storetest"
+)
+
+func TestFollowerKeepsItsStateAcrossALaterCheckpoint(t *testing.T) {
+	store := &storetest.Memory{}
+	l := filledLog(t, store)
+	st := &state{}
+	replay := st.replay()
+	restore, restores := replay.Restore, 0
+	replay.Restore = func(r io.Reader) error {
+		restores++
+		return restore(r)
+	}
+	follower := Follow(testConfig(store), replay)
+	must(t, follower.CatchUp(t.Context()))
+	snapshot, err := l.Snapshot(st.write)
+	must(t, err, l.Checkpoint(t.Context(), snapshot), l.Collect(t.Context()), l.Append(t.Context(), []byte("d")))
+	_, err = follower.Open(t.Context(), 2)
+	must(t, err)
+	if restores != 1 || !slices.Equal(st.batches[1:], []string{"b", "c", "d"}) {
+		t.Errorf("%d restores have led to %v", restores, st.batches)
+	}
+}
+
+func TestFollowerThatHasSeenItsEpochDoesNotOpen(t *testing.T) {
+	store := &storetest.Memory{}
+	filledLog(t, store)
+	follower := Follow(testConfig(store), new(state).replay())
+	must(t, follower.CatchUp(t.Context()))
+	if _, err := follower.Open(t.Context(), 1); !errors.Is(err, ErrFenced) {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestMarkEndShowsTheLossOfTheLastBatch(t *testing.T) {
+	store := &storetest.Memory{}
+	l := filledLog(t, store)
+	must(t, store.Delete(t.Context(), []string{testPrefix + logName(4)}), l.MarkEnd(t.Context()))
+	if err := Follow(testConfig(store), new(state).replay()).CatchUp(t.Context()); !errors.Is(err, ErrDamaged) {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestExamineFindsNoDamageInAnIntactLog(t *testing.T) {
+	store := &storetest.Memory{}
+	filledLog(t, store)
+	if damage, err := Examine(t.Context(), testConfig(store), new(state).replay()); damage != nil || err != nil {
+		t.Errorf("got %v, %v", damage, err)
+	}
+}
+
+func TestSalvageKeepsWhatPrecedesTheDamage(t *testing.T) {
+	// The objects in order: the manifest, the fence, two batches and two parts.
+	for object, kept := range map[int]int{0: 0, 2: 1, 3: 2, 5: 0} {
+		store := &storetest.Memory{}
+		must(t, filledLog(t, store).Collect(t.Context()))
+		store.FlipBit(store.Keys("")[object], 8*headerBytes)
+		st := &state{}
+		damage, err := Examine(t.Context(), testConfig(store), st.replay())
+		must(t, err)
+		if damage.LostCheckpoint {
+			st.batches = nil
+		}
+		must(t, damage.Overwrite(t.Context(), 1, st.write))
+		_, err = Open(t.Context(), testConfig(store), 2, st.replay())
+		if err != nil || len(st.batches) != kept {
+			t.Errorf("object %d: %d batches are kept (%v), want %d", object, len(st.batches), err, kept)
+		}
+	}
+}
+
+// examinedAndRepaired returns the damage of a log whose lost object is back.
+func examinedAndRepaired(t *testing.T, store *storetest.Memory) *Damage {
+	filledLog(t, store)
+	key := testPrefix + logName(3)
+	store.FlipBit(key, 0)
+	damage, err := Examine(t.Context(), testConfig(store), new(state).replay())
+	must(t, err)
+	store.FlipBit(key, 0)
+	return damage
+}
+
+func TestSalvageSparesALogThatWasOpenedMeanwhile(t *testing.T) {
+	store := &storetest.Memory{}
+	damage := examinedAndRepaired(t, store)
+	_, err := Open(t.Context(), testConfig(store), 2, new(state).replay())
+	must(t, err)
+	if err := damage.Overwrite(t.Context(), 1, new(state).write); !errors.Is(err, ErrFenced) {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestNobodyOpensALogDuringItsSalvage(t *testing.T) {
+	store := &storetest.Memory{}
+	must(t, examinedAndRepaired(t, store).Overwrite(t.Context(), 1, func(io.Writer) error {
+		if _, err := Open(t.Context(), testConfig(store), 2, new(state).replay()); !errors.Is(err, ErrDamaged) {
+			t.Errorf("got %v", err)
+		}
+		return nil
+	}))
+}
