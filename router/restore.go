@@ -25,8 +25,11 @@ func minVersionForRestore(cmd *storagepb.RestoreTables) uint32 {
 	needsVersion6 := func(r *storagepb.RegionRecord) bool {
 		return len(r.GetEpochStarts()) > 0 || slices.ContainsFunc(r.GetReplicas(), (*storagepb.ReplicaRecord).GetEligible)
 	}
+	isAbilityOfVersion6 := func(a metasrvpb.Ability) bool {
+		return a == metasrvpb.Ability_ABILITY_ELIGIBLE_REPLICAS || a == metasrvpb.Ability_ABILITY_PRELOAD || a == metasrvpb.Ability_ABILITY_REDEFINE
+	}
 	for _, table := range cmd.GetTables() {
-		if slices.ContainsFunc(table.GetRegions(), needsVersion6) || slices.Contains(table.GetRequiredAbilities(), metasrvpb.Ability_ABILITY_ELIGIBLE_REPLICAS) {
+		if slices.ContainsFunc(table.GetRegions(), needsVersion6) || slices.ContainsFunc(table.GetRequiredAbilities(), isAbilityOfVersion6) {
 			return EpochStartsMinVersion
 		}
 	}

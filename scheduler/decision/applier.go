@@ -57,13 +57,14 @@ func NewApplier() state.Applier {
 
 // minVersionForRecord returns the minimum command version that supports all fields set in cmd.
 func minVersionForRecord(cmd *storagepb.RecordDecisions) uint32 {
-	const eligibleReplicasVersion = 6
+	const newAbilitiesVersion = 6
+	newAbilities := metasrvpb.AbilitiesOf(metasrvpb.Ability_ABILITY_ELIGIBLE_REPLICAS, metasrvpb.Ability_ABILITY_PRELOAD, metasrvpb.Ability_ABILITY_REDEFINE)
 	hasNewAbility := func(p *metasrvpb.PoolNeed) bool {
-		return slices.Contains(p.GetAbilities(), metasrvpb.Ability_ABILITY_ELIGIBLE_REPLICAS)
+		return metasrvpb.AbilitiesOf(p.GetAbilities()...)&newAbilities != 0
 	}
 	for _, d := range cmd.GetDecisions() {
 		if slices.ContainsFunc(d.GetNeededPools(), hasNewAbility) {
-			return eligibleReplicasVersion
+			return newAbilitiesVersion
 		}
 	}
 	for _, d := range cmd.GetDecisions() {
