@@ -45,6 +45,17 @@ type View struct {
 	RecordsEpochStarts bool
 	// Limits holds the step timeouts.
 	Limits Limits
+	// Preload is set for the migration of a shared region.
+	Preload Preload
+}
+
+// Preload is the state of the load of a shared region by the target of its migration. It is zero if
+// the owner may be demoted: the load is complete, or the migration needs none.
+type Preload struct {
+	// Waiting describes, for operators, what the load waits for.
+	Waiting string
+	// Failure explains why the target can't load the region.
+	Failure string
 }
 
 // Node is the status of a datanode, as far as procedures need it.

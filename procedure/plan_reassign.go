@@ -7,8 +7,8 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 )
 
-// planReassignment migrates a region in a shared store: it demotes the owner, gives the region to
-// the target node, and waits until that has opened it. Nothing is copied.
+// planReassignment migrates a region in a shared store. It waits for View.Preload, demotes the
+// owner, gives the region to the target node, and waits until the target has opened it.
 func (p planContext) planReassignment() Decision {
 	target := metasrv.NodeID(p.record.Spec.TargetNodeId)
 	node, ownedByTarget := p.view.Node(target), p.leader().GetNodeId() == uint64(target)
@@ -19,10 +19,14 @@ func (p planContext) planReassignment() Decision {
 		return p.advanceToOpening(nil)
 	case node.Unheard:
 		return waitFor("the new metasrv leader to hear from node %d", target)
+	case p.record.Step == stepCatchUp && p.view.Preload.Waiting != "" && node.Registered && !node.Live && !node.Down:
+		return waitFor("node %d to send heartbeats", target) // a late heartbeat must not waste a long load
 	}
 	switch reason := whyCannotOwn(target, node); {
 	case reason != "":
 		return p.rollBack("%s", reason)
+	case p.view.Preload != Preload{}:
+		return p.awaitPreload()
 	case !p.region.Demoting:
 		return p.advanceTo(stepAwaitDemotion, &storagepb.RegionChange{
 			Change: &storagepb.RegionChange_BeginDemotion{BeginDemotion: &storagepb.BeginDemotion{}},
@@ -35,6 +39,19 @@ func (p planContext) planReassignment() Decision {
 	return p.advanceToOpening(&storagepb.RegionChange{
 		Change: &storagepb.RegionChange_Reassign{Reassign: &storagepb.AddReplica{NodeId: uint64(target), Incarnation: uint64(node.Incarnation)}},
 	})
+}
+
+// awaitPreload waits in step CATCH_UP. It sets no timeout, because a load may need any time.
+func (p planContext) awaitPreload() Decision {
+	switch preload := p.view.Preload; {
+	case preload.Failure != "":
+		return p.rollBack("%s", preload.Failure)
+	case p.record.Step == stepCatchUp:
+		return waitFor("%s", preload.Waiting)
+	}
+	d := p.advanceTo(stepCatchUp, nil)
+	d.Step.StepTimeoutMs = 0
+	return d
 }
 
 // whyCannotOwn returns why a node can't get a shared region, or "".

@@ -3,9 +3,11 @@ package router
 import (
 	"slices"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
 // maxRegionsToOpen limits the size of an OpenSharedRegions instruction.
@@ -39,16 +41,25 @@ func (c *tableComparison) addOpenInstructions() error {
 	if len(c.toOpen) == 0 {
 		return nil
 	}
-	table, err := catalog.GetTable(c.view, c.table)
+	definition, err := SharedDefinition(c.view, c.table, c.reporter.Node)
 	if err != nil {
 		return err
 	}
-	definition := catalog.ToTable(table)
-	definition.Schema = schemaForNewReplica(c.view, c.reporter.Node, table)
 	for configs := range slices.Chunk(c.toOpen, maxRegionsToOpen) {
 		c.addInstruction(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_OpenSharedRegions{
 			OpenSharedRegions: &metasrvpb.OpenSharedRegions{Table: definition, Configs: configs},
 		}})
 	}
 	return nil
+}
+
+// SharedDefinition returns the definition with which a node opens the regions of a shared table.
+func SharedDefinition(v state.View, id metasrv.TableID, node metasrv.NodeID) (*metasrvpb.Table, error) {
+	table, err := catalog.GetTable(v, id)
+	if err != nil {
+		return nil, err
+	}
+	definition := catalog.ToTable(table)
+	definition.Schema = schemaForNewReplica(v, node, table)
+	return definition, nil
 }

@@ -90,6 +90,9 @@ func (d *Loop) CopyBudget(obs *observed.Cluster, running []*storagepb.ProcedureR
 		if err != nil {
 			return nil, err
 		}
+		if obs.SharedStore(region) != 0 { // preloads have limits of their own
+			continue
+		}
 		replica := observed.ReplicaOn(region, r.Spec.TargetNodeId)
 		if stopped.Kind != "" && !runsInMaintenance(r) && (replica == nil || replica.InSync) {
 			continue

@@ -37,6 +37,7 @@ type Loop struct {
 	etaEstimator etaEstimator
 	stalls       stallTracker
 	truncations  truncations
+	preloads     preloads
 
 	withheldLeases map[uint64]withheldLease
 	backoffs       map[uint64]backoff
@@ -80,6 +81,7 @@ func New(t *control.Term) *Loop {
 		Term: t, withheldLeases: map[uint64]withheldLease{}, backoffs: map[uint64]backoff{}, moveQueues: map[uint64]*moveQueue{}, catchUps: catchUpTracker{},
 		copyLimiter: copyLimiter{budgetLock: make(chan struct{}, 1)}, truncations: truncations{callers: map[uint64]*truncationCaller{}},
 		arrivals: arrivalLog{seenAt: map[arrival]time.Time{}}, drainChecks: drainChecks{byNode: map[metasrv.NodeID]drainCheck{}},
+		preloads: preloads{jobs: map[uint64]*preloadJob{}, failures: map[metasrv.RegionID]preloadFailure{}, ended: make(chan struct{}, 1)},
 	}
 }
 
@@ -88,11 +90,13 @@ func New(t *control.Term) *Loop {
 func (d *Loop) Run(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+	defer d.preloads.running.Wait()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-timer.C:
+		case <-d.preloads.ended:
 		}
 		wait := idlePollInterval
 		running := false
@@ -151,6 +155,7 @@ func (d *Loop) runRound(ctx context.Context) (moved bool, err error) {
 	})
 	d.pruneEndedProcedures(running)
 	d.truncations.prune(running)
+	d.preloads.prune(running, time.Now())
 	obs := d.observe(ctx, view, &d.tableCache)
 	defer d.tableCache.Keep(obs.IsRouteCached)
 	d.plannedReplicas = observed.Counts{}

@@ -71,6 +71,9 @@ func (drainPlanner) nextSubprocedure(d *Loop, obs *clusterSnapshot, spec *storag
 	if err := d.checkMoveIsDue(obs, region, source); err != nil {
 		return nil, 0, err
 	}
+	if err := obs.checkPreloadIsDue(region); err != nil {
+		return nil, 0, err
+	}
 	to, err := d.reserveTargetNode(obs, region, spec.NodeId, nil)
 	return &storagepb.ProcedureSpec{
 		Kind:     metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION,

@@ -21,6 +21,9 @@ func (regionPlanner) plan(d *Loop, obs *clusterSnapshot, r *storagepb.ProcedureR
 	}
 	d.recordBlockedTarget(obs, r, region)
 	v := obs.procedureView(region, d.withholdLeaseForTransfer(r, region))
+	if v.Preload, err = d.advancePreload(obs, r, region); err != nil {
+		return nil, err
+	}
 	report := v.Report
 	v.Report = func(replica *storagepb.ReplicaRecord) procedure.Report {
 		found := report(replica)
@@ -77,6 +80,7 @@ func (regionPlanner) fillProgress(s *clusterSnapshot, r *storagepb.ProcedureReco
 		return err
 	}
 	view := s.procedureView(region, false)
+	view.Preload = s.preloadStatus(r, region)
 	p.WaitingFor = s.appendLeaseExpiry(r, procedure.Plan(r, view).Waiting)
 	lease := uint64(s.Tracker.Config().Lease.Milliseconds())
 	switch r.Step {

@@ -48,7 +48,7 @@ func (s *clusterSnapshot) commandForRequest(req *metasrvpb.StartProcedureRequest
 func (s *clusterSnapshot) commandForSpec(spec *storagepb.ProcedureSpec, target uint64) (*storagepb.CreateProcedure, error) {
 	step := procedure.FirstStep(spec.Kind)
 	if spec.RegionId != 0 && s.SharedStore(&storagepb.RegionRecord{RegionId: spec.RegionId}) != 0 {
-		step = metasrvpb.ProcedureStep_PROCEDURE_STEP_DEMOTE // there is nothing to copy
+		step = metasrvpb.ProcedureStep_PROCEDURE_STEP_DEMOTE // there is no replica to add
 	}
 	limits := s.stepTimeouts()
 	total, err := plannerOf(spec).replicasLeft(s, spec)

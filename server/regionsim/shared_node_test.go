@@ -51,6 +51,8 @@ type sharedNode struct {
 	build   string
 	needs   *metasrvpb.BlockedReplica
 	program program
+	// tasks, if set, replaces the results of the tasks of ABILITY_PRELOAD.
+	tasks taskScript
 }
 
 // sharedProcess is one process of a sharedNode. It implements shared.Engine and shared.Creator.
@@ -93,7 +95,7 @@ func (n *sharedNode) start() {
 	p.store = storetest.Intercept(n.store, p.intercept)
 	cfg := shared.Config{Store: p.store, Config: kit.Config{ID: metasrv.NodeID(n.id), Metasrv: c.clientConfig(p.host), Logger: logger()}}
 	cfg.Metasrv.DialOptions = append(cfg.Metasrv.DialOptions, grpc.WithTransportCredentials(c.pki.credentials("datanode")), grpc.WithStreamInterceptor(openAtOnce))
-	cfg.Metasrv.DialOptions = append(cfg.Metasrv.DialOptions, grpc.WithChainStreamInterceptor(p.reportBlocked))
+	cfg.Metasrv.DialOptions = append(cfg.Metasrv.DialOptions, grpc.WithChainStreamInterceptor(p.reportBlocked, p.scriptTasks))
 	cfg.Build = n.build
 	cfg.Addr, cfg.Keeper, cfg.Labels = n.ip()+":1", p.keeper, map[string]string{"side": fmt.Sprint(n.id % 2), "zone": string(rune('a' + n.id%3))}
 	cfg.DataVersions = n.program.versions
