@@ -82,6 +82,14 @@ func ProcedureStalled(id uint64, stalledFor time.Duration) Problem {
 		run("To take its changes back", fmt.Sprintf("metactl procedure cancel %d", id))
 }
 
+// PreloadFailed describes a drain that leaves a shared region with its owner.
+func PreloadFailed(id uint64, cause string) Problem {
+	return rowOf("stalled_procedure").problem("procedure %d can't move a region: %s", id, cause).
+		about(procedureSubject(id)).
+		advise("Keep its owner running, because the store may lack its rows").
+		inspect("When metasrv tries again", fmt.Sprintf("metactl procedure get %d", id))
+}
+
 // SwitchRetried describes a split, a merge or a truncation that has stopped its regions in vain.
 func SwitchRetried(id uint64, what, reason string) Problem {
 	return rowOf("switch_retried").problem("procedure %d (%s) makes clients wait repeatedly: %s", id, what, reason).

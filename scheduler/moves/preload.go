@@ -268,3 +268,17 @@ func (s *clusterSnapshot) checkPreloadIsDue(region *storagepb.RegionRecord) erro
 	}
 	return fmt.Errorf("%s. The next attempt follows at %s", failure.cause, observed.ClockTime(failure.retryAt, s.Now))
 }
+
+// failedPreloadOn returns why the last preload of a region of owner has failed, or "".
+func (s *clusterSnapshot) failedPreloadOn(owner metasrv.NodeID) string {
+	p := &s.loop.preloads
+	p.mu.Lock()
+	failures := maps.Clone(p.failures)
+	p.mu.Unlock()
+	for _, id := range slices.Sorted(maps.Keys(failures)) {
+		if region, _ := s.Region(id); region != nil && observed.LeaderNode(region) == owner { // the loop logs the error
+			return failures[id].cause
+		}
+	}
+	return ""
+}

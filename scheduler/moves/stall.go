@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/internal/timers"
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
@@ -27,10 +28,13 @@ type progressWatermark struct {
 type StalledProcedure struct {
 	ProcedureID uint64
 	For         time.Duration
+	// Cause is set for a drain that leaves a shared region with its owner after a failed preload.
+	Cause string
 }
 
 // LongestStall returns the number of running procedures, and the procedure that has been stalled
-// longest. Progress is sampled only by these calls, so call LongestStall regularly.
+// longest. A stall with a known cause comes first. Progress is sampled only by these calls, so call
+// LongestStall regularly.
 //
 // A repeated step counts as progress only when it gets further than the earlier attempt.
 func (d *Loop) LongestStall(ctx context.Context, view state.View, now time.Time) (running int, longest StalledProcedure, err error) {
@@ -59,8 +63,12 @@ func (d *Loop) LongestStall(ctx context.Context, view state.View, now time.Time)
 		}
 		current[r.Id] = last
 		key := timers.Key{Kind: storagepb.TimerKind_TIMER_KIND_PROCEDURE_STALLED, ID: r.Id}
-		if still := d.Timers.Update(key, uint64(last.progress), now.Sub(last.at)); longest.ProcedureID == 0 || still > longest.For {
-			longest = StalledProcedure{r.Id, still}
+		stall := StalledProcedure{ProcedureID: r.Id, For: d.Timers.Update(key, uint64(last.progress), now.Sub(last.at))}
+		if r.Spec.RegionId == 0 {
+			stall.Cause = obs.failedPreloadOn(metasrv.NodeID(r.Spec.NodeId))
+		}
+		if longest.ProcedureID == 0 || longest.Cause == "" && (stall.Cause != "" || stall.For > longest.For) {
+			longest = stall
 		}
 	}
 	s.byProcedure = current

@@ -155,6 +155,7 @@ func TestRegionThatCantBeLoadedStaysWithItsOwner(t *testing.T) {
 		_, before := regions[0].owner()
 		id := c.start(drain(owner.id))
 		c.awaitBlocked(id, "can't be loaded by node 102: the log has a gap", "The next attempt")
+		c.awaitStatus("procedure 2 can't move a region", "the log has a gap")
 		time.Sleep(time.Minute)
 		if parts := c.parts(id); len(parts) != 2 || !contains(parts[0].Error, "the log has a gap") {
 			t.Errorf("the moves of a minute are %v", parts)

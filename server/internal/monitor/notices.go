@@ -81,7 +81,9 @@ func loadNotices(s *snapshot) (notices []health.Problem) {
 	if len(s.flappingNodes) > 0 {
 		notices = append(notices, health.NodesFlapping(s.flappingNodes[0], len(s.flappingNodes)-1))
 	}
-	if p := s.progress; p != nil && p.LongestStall.For > procedureStallThreshold {
+	if p := s.progress; p != nil && p.LongestStall.Cause != "" {
+		notices = append(notices, health.PreloadFailed(p.LongestStall.ProcedureID, p.LongestStall.Cause))
+	} else if p != nil && p.LongestStall.For > procedureStallThreshold {
 		notices = append(notices, health.ProcedureStalled(p.LongestStall.ProcedureID, p.LongestStall.For).Since(p.stalledSince))
 	}
 	return notices
