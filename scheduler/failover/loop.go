@@ -59,6 +59,8 @@ type Loop struct {
 	awaitingLeaseExpiry map[metasrv.RegionID]expiringLease
 	// failedOpenings counts the owners that have failed to open each shared region.
 	failedOpenings repair.DamageBackoff
+	// storeRecoveries has the shared regions that an operator recovers.
+	storeRecoveries storeRecoveries
 	// handovers holds the regions whose leases are withheld from stopping or unfit leaders, with
 	// their nodes. nextVerdict and nextUnfitScan are when judge and planUnfitLeaders are due.
 	handovers                  map[metasrv.RegionID]metasrv.NodeID

@@ -31,6 +31,8 @@ type recovery struct {
 	survivor succession.LogPosition
 	// noSurvivor is true if the recovery is refused only because no replica is left.
 	noSurvivor bool
+	// shared is true for a region in a shared store, whose outcome recoverShared fills in.
+	shared bool
 }
 
 func refuseRecovery(region uint64, format string, args ...any) recovery {
@@ -44,8 +46,8 @@ func planRecovery(c *observed.Cluster, region *storagepb.RegionRecord) recovery 
 	if router.AwaitsRestore(region) {
 		return refuseRecovery(id, "its replicas are still compared after a restore; see: metactl quarantine show")
 	}
-	if store := c.SharedStore(region); store != 0 {
-		return refuseRecovery(id, "its rows are in shared store %d, so any datanode of that store takes it over; see: metactl status", store)
+	if c.SharedStore(region) != 0 {
+		return recovery{outcome: &metasrvpb.RegionRecovery{RegionId: id}, shared: true}
 	}
 	if leader, ok := c.Registration(observed.LeaderNode(region)); ok && leader.Group != "" {
 		return refuseRecovery(id, "the writer of group %s leads it; see: metactl group elect --help", leader.Group)
@@ -149,8 +151,15 @@ func (f *Loop) Recover(ctx context.Context, req *metasrvpb.RecoverRegionsRequest
 		return nil, err
 	}
 	outcomes := make([]*metasrvpb.RegionRecovery, len(plans))
+	var shared []*metasrvpb.RegionRecovery
 	for i, plan := range plans {
 		outcomes[i] = plan.outcome
+		if plan.shared {
+			shared = append(shared, plan.outcome)
+		}
+	}
+	if err := f.recoverShared(ctx, req, shared); err != nil {
+		return nil, err
 	}
 	return outcomes, nil
 }

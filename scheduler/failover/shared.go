@@ -52,10 +52,17 @@ func (p *planner) chooseOwner(region *storagepb.RegionRecord, among []metasrv.No
 
 // awaitsOwner reports whether a shared region that is not open should stay with its running owner
 // for now. An opening has no time limit, because the next owner would need as long. After repeated
-// failures, the next attempt is delayed.
+// failures, the next attempt is delayed. It follows at once after a recovery.
 func (f *Loop) awaitsOwner(p *planner, region *storagepb.RegionRecord, owner *storagepb.ReplicaRecord) bool {
 	id := metasrv.RegionID(region.GetRegionId())
 	replica := metasrv.ReplicaID(owner.GetReplicaId())
+	switch r := f.storeRecoveries.of(id); {
+	case r.running:
+		return true
+	case r.recoveredEpoch == region.GetLeaderEpoch():
+		delete(f.failedOpenings, id)
+		return false
+	}
 	if p.IsBlocked(owner) && !p.HasStorageChanged(owner) { // each attempt reads the whole region
 		f.failedOpenings.Record(id, replica, p.Now)
 		canMove := !p.halted && len(p.FittingOwners(region)) > 0

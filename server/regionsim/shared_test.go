@@ -355,7 +355,7 @@ func TestSharedStorageRefusesByName(t *testing.T) {
 			}
 		}
 		recoveries := must(c.api().RecoverRegions(c.ctx, &metasrvpb.RecoverRegionsRequest{RegionIds: []uint64{region}, RecreateEmpty: true}))(c)
-		if !contains(fmt.Sprint(recoveries), "its rows are in shared store") {
+		if !recoveries.Regions[0].NotNeeded {
 			t.Errorf("recovery: %v", recoveries)
 		}
 		if _, err := c.createTable(clienttest.HashTable("local", 1, 0)); !contains(fmt.Sprint(err), "2 only for tables on shared storage") {

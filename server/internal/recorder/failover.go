@@ -58,7 +58,11 @@ func (r *Recorder) Recovered(regions []*metasrvpb.RegionRecovery) {
 	var names []string
 	for _, region := range regions {
 		id := metasrv.RegionID(region.RegionId)
-		nodes, tables, names = append(nodes, region.NodeId), append(tables, uint64(id.Table())), append(names, id.String())
+		tables = append(tables, uint64(id.Table()))
+		names = append(names, id.String())
+		if region.NodeId != 0 { // a shared region has no survivor
+			nodes = append(nodes, region.NodeId)
+		}
 	}
 	e := newEvent(classCluster, "regions_recovered", "an operator accepted the loss of rows, and recovered %s: %s",
 		plural.Count(len(regions), "region"), strings.Join(names, ", "))

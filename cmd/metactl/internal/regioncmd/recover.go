@@ -26,7 +26,8 @@ import (
 const (
 	// recoveryBatch is the number of regions that RecoverRegions accepts.
 	recoveryBatch = 1000
-	// recoveryTimeout replaces the default of --timeout, because a recovery waits for leases.
+	// recoveryTimeout replaces the default of --timeout, because a recovery waits for leases, or
+	// reads a shared region.
 	recoveryTimeout = time.Minute
 )
 
@@ -38,6 +39,9 @@ func regionRecoverCommand(env *ctl.Env) *cobra.Command {
 		Long: `Elects the newest surviving replica of regions whose in-sync replicas are all down, missing, or on old disk images. The writes
 that it lacks are lost for good: a replica that returns with them is overwritten. Other regions are left alone.
 With --recreate-empty, a region without any surviving replica goes on without its rows.
+
+A region on shared storage that can't be opened keeps the writes before its first missing or damaged object, and loses all later ones.
+If you have a copy of that object, put it back instead.
 
 Name the regions, or select them with --table and --node. Without --accept-data-loss, the command only shows what would be lost.
 First make sure that the missing datanodes have stopped: a node that is only cut off may still accept writes, which are lost too.`,
@@ -57,7 +61,7 @@ First make sure that the missing datanodes have stopped: a node that is only cut
 				}
 				filter.TableName = tablearg.ToProto(name)
 			}
-			if req.AcceptDataLoss && !cmd.Flags().Changed("timeout") {
+			if !cmd.Flags().Changed("timeout") {
 				env.Timeout = max(env.Timeout, recoveryTimeout)
 			}
 			all := &metasrvpb.RecoverRegionsResponse{}
@@ -124,21 +128,51 @@ func showRecoveries(env *ctl.Env, all *metasrvpb.RecoverRegionsResponse, failed 
 }
 
 func printRecoveries(w *output.Printer, regions []*metasrvpb.RegionRecovery) {
-	var elected, refused []*metasrvpb.RegionRecovery
+	var elected, shared, refused []*metasrvpb.RegionRecovery
 	for _, r := range regions {
-		if r.Refusal != "" {
+		switch {
+		case r.Refusal != "":
 			refused = append(refused, r)
-		} else if !r.NotNeeded {
+		case r.NotNeeded:
+		case r.NodeId == 0:
+			shared = append(shared, r)
+		default:
 			elected = append(elected, r)
 		}
 	}
 	if len(elected) > 0 {
 		printSurvivors(w, elected)
-	} else if len(refused) == 0 {
+	}
+	if len(elected) > 0 && len(shared) > 0 {
+		w.Printf("\n")
+	}
+	if len(shared) > 0 {
+		printSharedRecoveries(w, shared)
+	}
+	if len(elected)+len(shared)+len(refused) == 0 {
 		w.Printf("no region needs a recovery. One with a complete replica may still wait for its failover: metactl region list --problem\n")
 	}
 	for _, r := range refused {
 		w.Printf("Region %s can't be recovered: %s\n", metasrv.RegionID(r.RegionId), r.Refusal)
+	}
+}
+
+// printSharedRecoveries prints what regions on shared storage keep.
+func printSharedRecoveries(w *output.Printer, regions []*metasrvpb.RegionRecovery) {
+	g := output.NewGrid(w, "REGION", "KEPT WRITES", "LOST WRITES")
+	for _, r := range regions {
+		lost := "all from the first missing or damaged object on"
+		if r.Empty {
+			lost = "all"
+		}
+		g.Row(metasrv.RegionID(r.RegionId).String(), strconv.FormatUint(r.KeptWrites, 10), lost)
+	}
+	g.Flush()
+	if regions[0].Recovered {
+		w.Printf("\nThese regions have given up the lost writes, and are being opened.\n")
+	} else {
+		w.Printf("\nNothing was changed. One write may have many rows. To lose none, put the objects back: metactl region get %s\n"+
+			"If they are gone for good, add --accept-data-loss.\n", metasrv.RegionID(regions[0].RegionId))
 	}
 }
 
