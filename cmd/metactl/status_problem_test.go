@@ -85,7 +85,7 @@ func exampleProblems() map[string][]health.Problem {
 		"RebuildStillSet":       {health.RebuildStillSet("m1")},
 		"BackupOverdue":         {health.BackupOverdue("s3://backups/a", end), health.BackupOverdue("/backups", time.Time{})},
 		"SwitchRetried":         {health.SwitchRetried(5, "split region 1024/0", "node 2 is slow")},
-		"PreloadFailed":         {health.PreloadFailed(5, "region 1024/0 can't be loaded by node 2: the log has a gap")},
+		"RegionCannotMove":      {health.RegionCannotMove(5, "region 1024/0 can't be loaded by node 2: the log has a gap")},
 		"ProcedureStalled":      {health.ProcedureStalled(5, time.Hour)},
 		"CertificateExpires":    {health.CertificateExpires("m1", []string{"client", "peer"}, end)},
 		"CAExpires":             {health.CAExpires([]string{"peer"}, end)},

@@ -82,8 +82,8 @@ func ProcedureStalled(id uint64, stalledFor time.Duration) Problem {
 		run("To take its changes back", fmt.Sprintf("metactl procedure cancel %d", id))
 }
 
-// PreloadFailed describes a drain that leaves a shared region with its owner.
-func PreloadFailed(id uint64, cause string) Problem {
+// RegionCannotMove describes a drain that leaves a shared region with its owner.
+func RegionCannotMove(id uint64, cause string) Problem {
 	return rowOf("stalled_procedure").problem("procedure %d can't move a region: %s", id, cause).
 		about(procedureSubject(id)).
 		advise("Keep its owner running, because the store may lack its rows").

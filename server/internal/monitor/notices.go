@@ -82,7 +82,7 @@ func loadNotices(s *snapshot) (notices []health.Problem) {
 		notices = append(notices, health.NodesFlapping(s.flappingNodes[0], len(s.flappingNodes)-1))
 	}
 	if p := s.progress; p != nil && p.LongestStall.Cause != "" {
-		notices = append(notices, health.PreloadFailed(p.LongestStall.ProcedureID, p.LongestStall.Cause))
+		notices = append(notices, health.RegionCannotMove(p.LongestStall.ProcedureID, p.LongestStall.Cause))
 	} else if p != nil && p.LongestStall.For > procedureStallThreshold {
 		notices = append(notices, health.ProcedureStalled(p.LongestStall.ProcedureID, p.LongestStall.For).Since(p.stalledSince))
 	}
