@@ -10,12 +10,24 @@ import (
 // commands for schemas return a SchemaRecord. Drop commands return the dropped record. Commands for
 // tables return a TableResult without a route.
 func NewApplier() state.Applier {
+	return NewApplierWithHook(func(state.Tx, *storagepb.TableRecord) error { return nil })
+}
+
+// NewApplierWithHook is like NewApplier. The command ALTER_TABLE calls onAlter with the new table.
+func NewApplierWithHook(onAlter func(state.Tx, *storagepb.TableRecord) error) state.Applier {
+	alter := func(tx state.Tx, cmd *storagepb.AlterTable) (*storagepb.TableResult, error) {
+		result, err := AlterTable(tx, cmd)
+		if err != nil {
+			return nil, err
+		}
+		return result, onAlter(tx, result.Table)
+	}
 	return state.NewApplier(
 		state.On(storagepb.CommandKind_COMMAND_KIND_CREATE_CATALOG, createCatalog),
 		state.On(storagepb.CommandKind_COMMAND_KIND_DROP_CATALOG, dropCatalog),
 		state.On(storagepb.CommandKind_COMMAND_KIND_CREATE_SCHEMA, createSchema),
 		state.On(storagepb.CommandKind_COMMAND_KIND_DROP_SCHEMA, dropSchema),
-		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_ALTER_TABLE, AlterTable), MinVersionForSchema[*storagepb.AlterTable]),
+		state.WithRequiredVersion(state.On(storagepb.CommandKind_COMMAND_KIND_ALTER_TABLE, alter), MinVersionForSchema[*storagepb.AlterTable]),
 		state.On(storagepb.CommandKind_COMMAND_KIND_RENAME_TABLE, Rename),
 	)
 }

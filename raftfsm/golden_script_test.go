@@ -93,6 +93,7 @@ func goldenScript() []goldenEntry {
 	goldenDataVersions(g)
 	goldenTableBackups(g)
 	goldenEligibleReplicas(g)
+	goldenSharedDefinitions(g)
 	return g.entries
 }
 

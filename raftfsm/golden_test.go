@@ -61,7 +61,8 @@ var update = flag.Bool("update", false, "write the golden files of goldenVersion
 
 func goldenAppliers() []state.Applier {
 	return quota.Enforce([]state.Applier{
-		kv.NewApplier(), catalog.NewApplier(), router.NewApplier(new(heartbeat.Registrations).Of), heartbeat.NewApplier(), lock.NewApplier(),
+		kv.NewApplier(), catalog.NewApplierWithHook(router.AnnounceDefinition), router.NewApplier(new(heartbeat.Registrations).Of),
+		heartbeat.NewApplier(), lock.NewApplier(),
 		procedure.NewApplier(procedure.Effects{
 			ChangeRegions: router.Changer(heartbeat.Registration), SetReplicas: router.SetReplicas, Repartition: router.Repartition,
 			SetDrain: heartbeat.SetDrain, RemoveNode: heartbeat.Remove, NodeRemoved: router.ConfirmDropsOnNode,

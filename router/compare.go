@@ -329,8 +329,8 @@ func (c *tableComparison) compareLeader(region *storagepb.RegionRecord, at int) 
 	if r.LeaderEpoch < region.LeaderEpoch || r.LeaderEpoch == region.LeaderEpoch && !r.Leads() {
 		c.Absent = append(c.Absent, heartbeat.Absence{Region: r.Region, Replica: r.Replica, Unled: region.LeaderEpoch})
 	}
-	if c.isShared() && r.LeaderEpoch < region.LeaderEpoch {
-		c.openSharedRegion(region)
+	if c.isShared() && (r.LeaderEpoch < region.LeaderEpoch || c.Standings[at] == heartbeat.Outdated) {
+		c.openSharedRegion(region) // it has the table's definition
 		return
 	}
 	c.addInstruction(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_PromoteRegion{

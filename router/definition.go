@@ -1,11 +1,18 @@
 package router
 
 import (
+	"slices"
+
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/heartbeat"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
+
+// announceDefinitionMinVersion is the cluster version from which AnnounceDefinition has an effect.
+const announceDefinitionMinVersion = 6
 
 // RenameHook updates the records of other packages after a table has lost the name former.
 type RenameHook func(tx state.Tx, table *storagepb.TableRecord, former metasrv.TableName) error
@@ -51,6 +58,37 @@ func (a *applier) fenceFormerName(tx state.Tx, result *storagepb.TableResult) er
 		putRoute(tx, route)
 	}
 	catalog.RefuseOlderRoutes(tx, result.Table, route.RouteVersion)
+	return nil
+}
+
+// AnnounceDefinition has the owners of a shared table store its changed definition, so that a
+// restore finds it. It raises the conf_version of the regions whose owners have ABILITY_REDEFINE.
+// It does nothing for other tables, or below cluster version 6.
+func AnnounceDefinition(tx state.Tx, table *storagepb.TableRecord) error {
+	if table.SharedStoreId == 0 || tx.ClusterVersion() < announceDefinitionMinVersion {
+		return nil
+	}
+	route, err := Route(tx, metasrv.TableID(table.Id))
+	if err != nil {
+		return err
+	}
+	able := map[uint64]bool{}
+	changed := false
+	for _, region := range route.Regions {
+		owner := replicaOf(region, region.LeaderReplicaId).GetNodeId()
+		if _, known := able[owner]; !known {
+			node, _ := heartbeat.Node(tx, metasrv.NodeID(owner)) // a removed node has no abilities
+			able[owner] = slices.Contains(node.GetInfo().GetAbilities(), metasrvpb.Ability_ABILITY_REDEFINE)
+		}
+		if able[owner] && !region.Demoting { // the next owner opens the region with the definition
+			region.ConfVersion++
+			changed = true
+		}
+	}
+	if changed {
+		route.RouteVersion++
+		putRoute(tx, route)
+	}
 	return nil
 }
 

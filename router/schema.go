@@ -24,12 +24,19 @@ func minVersionForChange(cmd *storagepb.ChangeTable) uint32 {
 
 // changeTable applies the CHANGE_TABLE command. Package catalog has the rules for the schema.
 func (a *applier) changeTable(tx state.Tx, cmd *storagepb.ChangeTable) (*storagepb.TableResult, error) {
+	announce := func(result *storagepb.TableResult, err error) (*storagepb.TableResult, error) {
+		if err != nil {
+			return nil, err
+		}
+		return result, AnnounceDefinition(tx, result.Table)
+	}
 	result, err := a.changeWithDatanodes(tx, cmd)
 	if _, refused := errors.AsType[*metasrv.Error](err); refused && cmd.Replacement != nil {
-		return catalog.AlterTable(tx, &storagepb.AlterTable{TableId: cmd.TableId, ExpectedSchemaVersion: cmd.ExpectedSchemaVersion, Schema: cmd.Replacement})
+		replace := &storagepb.AlterTable{TableId: cmd.TableId, ExpectedSchemaVersion: cmd.ExpectedSchemaVersion, Schema: cmd.Replacement}
+		return announce(catalog.AlterTable(tx, replace))
 	}
 	if errors.Is(err, metasrv.ErrNodeLacksAbility) && tx.ClusterVersion() >= catalog.LimitsMinVersion && catalog.ChangesOnlyLimits(cmd) {
-		return catalog.AlterOptions(tx, cmd) // datanodes get their shares without the schema
+		return announce(catalog.AlterOptions(tx, cmd)) // datanodes get their shares without the schema
 	}
 	if errors.Is(err, metasrv.ErrNodeLacksAbility) && len(cmd.Changes) == 1 && cmd.Changes[0].GetRenameTable() != nil {
 		// The owners of a shared table get its name with a new epoch.

@@ -101,7 +101,7 @@ func (s *clusterSnapshot) ownerServes(region *storagepb.RegionRecord) bool {
 		return false
 	}
 	report, reported := s.Tracker.Region(node, id, metasrv.ReplicaID(owner.ReplicaId))
-	return !reported || report.LogEpoch == region.LeaderEpoch
+	return !reported || report.LogEpoch != 0 && !report.Demoted // after a rename, the epoch is behind for a moment
 }
 
 // preloadStatus returns the state of the preload for procedure r. It starts no job.

@@ -85,10 +85,11 @@ func tableInfo(cluster uint64, table metasrv.TableID) TableInfo {
 // RegionInfo describes a region in one epoch.
 type RegionInfo struct {
 	Cluster uint64
-	Table   *metasrvpb.Table
-	Region  metasrv.RegionID
+	// Table is the definition at the time of the opening. The region stays open when it changes.
+	Table  *metasrvpb.Table
+	Region metasrv.RegionID
 	// Epoch is the fencing token. It belongs to this process alone, and each later owner of the
-	// region has a higher one.
+	// region has a higher one. After a rename, the routes of the region have a higher epoch too.
 	Epoch uint64
 	// Prefix is "<cluster id>/<table id>/<region number>/". The keys of the region begin with it.
 	Prefix string

@@ -29,7 +29,7 @@ func (n *Node[R]) instruct(_ context.Context, instruction *metasrvpb.Instruction
 	case *metasrvpb.Instruction_PromoteRegion:
 		config := i.PromoteRegion.GetConfig()
 		if o := n.lookup(metasrv.RegionID(config.GetRegionId())); o != nil && config.GetLeaderReplicaId() == i.PromoteRegion.GetReplicaId() {
-			return n.own(o.info.Table, config)
+			return n.own(o.definition(), config)
 		}
 		return errNoReplica(config.GetRegionId(), i.PromoteRegion.GetReplicaId())
 	case *metasrvpb.Instruction_DemoteRegion:
@@ -87,17 +87,19 @@ func (n *Node[R]) own(table *metasrvpb.Table, config *metasrvpb.RegionConfig) er
 	}
 	var previousClosed <-chan struct{}
 	if old := n.regions[info.Region]; old != nil {
-		if replaced, err := old.update(config); !replaced {
+		if replaced, err := old.update(table, config); !replaced {
 			return err
 		}
 		old.end(errReplaced)
 		previousClosed = old.closed
 	}
 	o := &opening[R]{
-		node: n, info: info, replica: metasrv.ReplicaID(config.GetLeaderReplicaId()), config: config,
+		node: n, info: info, replica: metasrv.ReplicaID(config.GetLeaderReplicaId()), config: config, table: table,
 		opened: make(chan struct{}), closed: make(chan struct{}),
 	}
 	o.info.owner = o
+	o.ready = o.opened
+	o.epoch.Store(info.Epoch)
 	o.ctx, o.cancel = context.WithCancelCause(context.Background())
 	n.regions[info.Region] = o
 	n.cfg.Keeper.Lead(info.Region, o.replica, info.Epoch)
@@ -106,11 +108,14 @@ func (n *Node[R]) own(table *metasrvpb.Table, config *metasrvpb.RegionConfig) er
 	return nil
 }
 
-// update applies a configuration of the same epoch, or reports that config needs a new opening.
-func (o *opening[R]) update(config *metasrvpb.RegionConfig) (replaced bool, err error) {
+// update applies a definition and a configuration, or reports that they need a new opening. Node.mu
+// is held.
+func (o *opening[R]) update(table *metasrvpb.Table, config *metasrvpb.RegionConfig) (replaced bool, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	switch epoch := config.GetLeaderEpoch(); {
+	case epoch > o.config.GetLeaderEpoch() && o.canStayOpen(table, config):
+		o.config = config
 	case epoch > o.config.GetLeaderEpoch():
 		return true, nil
 	case epoch < o.config.GetLeaderEpoch() || config.GetLeaderReplicaId() != uint64(o.replica):
@@ -119,6 +124,9 @@ func (o *opening[R]) update(config *metasrvpb.RegionConfig) (replaced bool, err 
 		return false, context.Cause(o.ctx)
 	case config.GetConfVersion() > o.config.GetConfVersion():
 		o.config = config
+	}
+	if o.ctx.Err() == nil && table.GetSchemaVersion() > o.table.GetSchemaVersion() {
+		o.redefine(table, config.GetLeaderEpoch())
 	}
 	return false, nil
 }
@@ -160,7 +168,7 @@ func (n *Node[R]) drop(i *metasrvpb.DropRegion) error {
 		return nil
 	case uint64(o.replica) != i.GetReplicaId():
 		return errNoReplica(i.GetRegionId(), i.GetReplicaId())
-	case i.GetLeaderEpoch() < o.info.Epoch:
+	case i.GetLeaderEpoch() < o.epoch.Load():
 		o.mu.Lock()
 		defer o.mu.Unlock()
 		return o.errStale()

@@ -128,11 +128,11 @@ func (n *Node[R]) heartbeatConfig() client.HeartbeatConfig {
 }
 
 func (n *Node[R]) abilities() []metasrvpb.Ability {
-	abilities := []metasrvpb.Ability{metasrvpb.Ability_ABILITY_SHARED_STORAGE}
+	abilities := []metasrvpb.Ability{metasrvpb.Ability_ABILITY_SHARED_STORAGE, metasrvpb.Ability_ABILITY_REDEFINE}
 	if _, ok := n.engine.(Preloader); ok {
 		abilities = append(abilities, metasrvpb.Ability_ABILITY_PRELOAD)
 	}
-	return abilities
+	return metasrvpb.AbilitiesOf(abilities...).List()
 }
 
 // Run connects the node with metasrv. When ctx is done, it hands the node's regions over, and

@@ -35,12 +35,15 @@ var (
 	errStopping = fmt.Errorf("%w: the datanode is stopping", ErrHandover)
 )
 
-// opening is this node's ownership of a region in one epoch. It waits for a lease, opens the
-// region, serves it, and closes it. Once it has ended, it never serves again.
+// opening is this node's ownership of a region. It waits for a lease, opens the region, serves it,
+// and closes it. Once it has ended, it never serves again.
 type opening[R any] struct {
 	node    *Node[R]
 	info    RegionInfo
 	replica metasrv.ReplicaID
+	// epoch is the epoch of routes and leases. It begins as info.Epoch, the engine's fencing token,
+	// and rises with each rename. It changes under mu.
+	epoch atomic.Uint64
 	// ctx is done once the opening has ended. Its cause says why.
 	ctx    context.Context
 	cancel context.CancelCauseFunc
@@ -53,8 +56,12 @@ type opening[R any] struct {
 	size atomic.Uint64
 
 	// mu is locked after Node.mu. It orders the admission of requests and the end.
-	mu      sync.Mutex
-	config  *metasrvpb.RegionConfig
+	mu     sync.Mutex
+	config *metasrvpb.RegionConfig
+	// table is the newest definition. info.Table is the definition that the engine has got.
+	table *metasrvpb.Table
+	// ready is closed when the region can serve in epoch. It is opened until the first rename.
+	ready   chan struct{}
 	endedAt time.Time
 	dropped bool
 	// prepared is true once the region has had its call of PrepareHandover.
@@ -173,8 +180,8 @@ func (o *opening[R]) isReleased() bool {
 }
 
 func (o *opening[R]) checkLease() error {
-	if !o.node.cfg.Keeper.Lease(o.info.Region, o.info.Epoch).Valid {
-		return metasrv.ErrNoLease.With("this node has no lease from metasrv for region %s in epoch %d", o.info.Region, o.info.Epoch)
+	if epoch := o.epoch.Load(); !o.node.cfg.Keeper.Lease(o.info.Region, epoch).Valid {
+		return metasrv.ErrNoLease.With("this node has no lease from metasrv for region %s in epoch %d", o.info.Region, epoch)
 	}
 	return nil
 }

@@ -59,15 +59,18 @@ func (o *opening[R]) stat() *metasrvpb.RegionStat {
 		return nil
 	}
 	stat := &metasrvpb.RegionStat{
-		RegionId: uint64(o.info.Region), ReplicaId: uint64(o.replica), TableName: o.info.Table.GetTableName(),
+		RegionId: uint64(o.info.Region), ReplicaId: uint64(o.replica), TableName: o.table.GetTableName(),
 		Role: metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER, LeaderEpoch: o.config.GetLeaderEpoch(), ConfVersion: o.config.GetConfVersion(),
-		SchemaVersion: o.info.Table.GetSchema().GetVersion(), Demoted: released,
+		SchemaVersion: o.table.GetSchema().GetVersion(), Demoted: released,
 	}
 	var sized interface{ Size() uint64 }
 	if isClosed(o.opened) {
 		if stat.LogEpoch = o.info.Epoch; !isClosed(o.closed) && !o.isRetained() {
 			sized, _ = any(o.region).(interface{ Size() uint64 })
 		}
+	}
+	if isClosed(o.ready) {
+		stat.LogEpoch = o.epoch.Load()
 	}
 	o.mu.Unlock()
 	if sized != nil { // without o.mu, because the engine may resign under the lock that Size takes
@@ -85,5 +88,5 @@ func (n *Node[R]) describe(_ context.Context, region metasrv.RegionID, replica m
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return client.ReplicaDescription{Table: o.info.Table, Config: o.config}
+	return client.ReplicaDescription{Table: o.table, Config: o.config}
 }

@@ -33,7 +33,7 @@ func (n *Node[R]) Write(ctx context.Context, route *datanode.Route, write func(c
 			o.info.Units.Wrote(bytes)
 		}
 		if o.checkLease() != nil {
-			return metasrv.ErrOutcomeUnknown.With("the lease of region %s in epoch %d ended before the write was complete", region, o.info.Epoch)
+			return metasrv.ErrOutcomeUnknown.With("the lease of region %s in epoch %d ended before the write was complete", region, o.epoch.Load())
 		}
 		return err
 	})
@@ -85,7 +85,7 @@ func (o *opening[R]) handle(ctx context.Context, request func(context.Context, *
 func (n *Node[R]) awaitOpen(ctx context.Context, route *datanode.Route) (*opening[R], error) {
 	region, epoch := metasrv.RegionID(route.GetRegionId()), route.GetLeaderEpoch()
 	o := n.lookup(region)
-	if o != nil && (epoch > o.info.Epoch || epoch == o.info.Epoch && o.ctx.Err() == nil && !isClosed(o.opened)) {
+	if o != nil && o.mayLackFirstLease(epoch) {
 		limited, cancel := context.WithTimeout(ctx, firstLeaseTimeout)
 		defer cancel()
 		_ = n.cfg.Keeper.AwaitFirstLease(limited, region, epoch) // the lease is checked below
@@ -94,7 +94,7 @@ func (n *Node[R]) awaitOpen(ctx context.Context, route *datanode.Route) (*openin
 	switch {
 	case o == nil:
 		return nil, &datanode.InvalidRouteError{Region: region, Message: "the region is not on this datanode"}
-	case epoch != o.info.Epoch || route.GetReplicaId() != uint64(o.replica):
+	case epoch != o.epoch.Load() || route.GetReplicaId() != uint64(o.replica):
 		return nil, o.invalidRoute("the region on this datanode has another replica id or leader_epoch")
 	case o.isRetained():
 		return nil, o.invalidRoute("the table is dropped")
@@ -102,12 +102,20 @@ func (n *Node[R]) awaitOpen(ctx context.Context, route *datanode.Route) (*openin
 		return o, nil
 	}
 	select {
-	case <-o.opened:
+	case <-o.readiness():
 	case <-o.ctx.Done():
 	case <-ctx.Done():
 		return nil, fmt.Errorf("region %s is still opening: %w", region, ctx.Err())
 	}
 	return o, nil
+}
+
+// mayLackFirstLease reports whether the first lease in epoch may still be on its way.
+func (o *opening[R]) mayLackFirstLease(epoch uint64) bool {
+	if current := o.epoch.Load(); epoch != current {
+		return epoch > current
+	}
+	return o.ctx.Err() == nil && (!isClosed(o.opened) || epoch > o.info.Epoch && o.checkLease() != nil)
 }
 
 // checkAddressee returns an error unless route is for this node, in this incarnation of its
@@ -129,7 +137,7 @@ func (o *opening[R]) admit() error {
 	if err := o.checkLease(); err != nil {
 		return err
 	}
-	if !isClosed(o.opened) {
+	if !isClosed(o.ready) {
 		return metasrv.ErrNotReady.With("region %s is still opening", o.info.Region)
 	}
 	o.requests.Add(1)
@@ -137,5 +145,5 @@ func (o *opening[R]) admit() error {
 }
 
 func (o *opening[R]) invalidRoute(message string) error {
-	return &datanode.InvalidRouteError{Message: message, Region: o.info.Region, Replica: o.replica, LeaderEpoch: o.info.Epoch}
+	return &datanode.InvalidRouteError{Message: message, Region: o.info.Region, Replica: o.replica, LeaderEpoch: o.epoch.Load()}
 }

@@ -38,7 +38,7 @@ func (n *Node[R]) runStoreTask(ctx context.Context, task *metasrvpb.StoreTask) (
 func (n *Node[R]) prepareMove(ctx context.Context, task *metasrvpb.StoreTask_PrepareMove) error {
 	region := metasrv.RegionID(task.GetRegionId())
 	o := n.lookup(region)
-	if o == nil || o.info.Epoch != task.GetLeaderEpoch() {
+	if o == nil || o.epoch.Load() != task.GetLeaderEpoch() {
 		return fmt.Errorf("region %s is not on this datanode in epoch %d", region, task.GetLeaderEpoch())
 	}
 	return o.handle(ctx, func(ctx context.Context, o *opening[R]) error {

@@ -6,6 +6,8 @@ var sharedNodeChecks = []safetyCheck{
 		"if o.checkLease() == nil {", "if true {"),
 	sharedNodeCheck("an epoch is opened only once", "instruct.go", "TestFailedEpochIsReportedAndNeverOpenedAgain",
 		"return false, context.Cause(o.ctx)", "return true, nil"),
+	sharedNodeCheck("a region stays open only for the same replica", "redefine.go", "TestNewReplicaIsOpenedAlthoughItsTableHasChanged",
+		"config.GetLeaderReplicaId() == uint64(o.replica) && ", ""),
 	sharedNodeCheck("the lease is checked after a write", "request.go", "TestRequestsNeedTheirRouteAndALease",
 		"if o.checkLease() != nil {", "if false {"),
 	sharedNodeCheck("the lease is checked after a read", "request.go", "TestRequestsNeedTheirRouteAndALease",
