@@ -17,8 +17,11 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// storeLatency is the time of each call of the store.
-const storeLatency = 10 * time.Millisecond
+const (
+	// storeLatency is the time of each call of the store.
+	storeLatency      = 10 * time.Millisecond
+	testBatchInterval = 50 * time.Millisecond
+)
 
 // sharedCluster is a cluster whose datanodes run RunShared on one store.
 type sharedCluster struct {
@@ -29,16 +32,31 @@ type sharedCluster struct {
 	// logObjects counts the creations in logs. loseResponses makes them hang once they are done.
 	logObjects    atomic.Int64
 	loseResponses atomic.Bool
+	// storeDown makes all calls fail. checkpointReads counts the reads of manifests.
+	storeDown       atomic.Bool
+	checkpointReads atomic.Int64
+	// batchInterval applies to the next start of each node.
+	batchInterval time.Duration
 }
 
 func isAppend(c storetest.Call) bool {
 	return c.Op == storetest.Create && strings.Contains(c.Key, "/log/")
 }
 
+func isCheckpointRead(c storetest.Call) bool {
+	return c.Op == storetest.Get && strings.Contains(c.Key, "/checkpoint/")
+}
+
 func (c *sharedCluster) runNode(ctx context.Context, cfg Config) error {
 	gate := &c.gates[cfg.ID-1]
 	store := storetest.Intercept(&c.store, func(ctx context.Context, call storetest.Call) error {
 		time.Sleep(storeLatency)
+		if c.storeDown.Load() {
+			return errors.New("the store is down")
+		}
+		if isCheckpointRead(call) {
+			c.checkpointReads.Add(1)
+		}
 		err := gate.Intercept(ctx, call)
 		if isAppend(call) {
 			if c.logObjects.Add(1); c.loseResponses.Load() {
@@ -48,7 +66,9 @@ func (c *sharedCluster) runNode(ctx context.Context, cfg Config) error {
 		}
 		return err
 	})
-	cfg.Dir, cfg.SnapshotBytes = "", 1<<20
+	cfg.Dir = ""
+	cfg.SnapshotBytes = 1 << 20
+	cfg.BatchInterval = c.batchInterval
 	return RunShared(ctx, cfg, store, func(datanode.ReplicaInfo) faultyCounters {
 		return faultyCounters{counters{}, &c.node(cfg.ID).faults}
 	})
@@ -57,7 +77,19 @@ func (c *sharedCluster) runNode(ctx context.Context, cfg Config) error {
 // simulateShared runs a test with the shared table "t".
 func simulateShared(t *testing.T, regions uint32, test func(t *testing.T, c *sharedCluster)) {
 	t.Helper()
-	c := &sharedCluster{}
+	simulateWithInterval(t, 0, regions, test)
+}
+
+// simulateBothLogs runs a test without and with batching.
+func simulateBothLogs(t *testing.T, regions uint32, test func(t *testing.T, c *sharedCluster)) {
+	t.Helper()
+	t.Run("own logs", func(t *testing.T) { simulateShared(t, regions, test) })
+	t.Run("batched", func(t *testing.T) { simulateWithInterval(t, testBatchInterval, regions, test) })
+}
+
+func simulateWithInterval(t *testing.T, batchInterval time.Duration, regions uint32, test func(t *testing.T, c *sharedCluster)) {
+	t.Helper()
+	c := &sharedCluster{batchInterval: batchInterval}
 	simulateNewCluster(t, func(base *cluster) func(context.Context, Config) error {
 		c.cluster = base
 		return c.runNode
@@ -95,7 +127,7 @@ func (c *sharedCluster) startWrite(want string) (wait func()) {
 }
 
 func TestSharedRegionsSurviveAllDatanodes(t *testing.T) {
-	simulateShared(t, 4, func(t *testing.T, c *sharedCluster) {
+	simulateBothLogs(t, 4, func(t *testing.T, c *sharedCluster) {
 		slowest := c.underLoad(50*time.Millisecond, func() {
 			for _, n := range c.nodes {
 				n.stop()
@@ -118,7 +150,7 @@ func TestSharedRegionsSurviveAllDatanodes(t *testing.T) {
 }
 
 func TestSharedWriteIsAppliedOnceAcrossAFailover(t *testing.T) {
-	simulateShared(t, 1, func(t *testing.T, c *sharedCluster) {
+	simulateBothLogs(t, 1, func(t *testing.T, c *sharedCluster) {
 		c.count(40, nil) // beyond a checkpoint
 		owner, _ := c.owner()
 		c.loseResponses.Store(true)
@@ -134,7 +166,7 @@ func TestSharedWriteIsAppliedOnceAcrossAFailover(t *testing.T) {
 }
 
 func TestSharedReadSeesOnlyDurableWrites(t *testing.T) {
-	simulateShared(t, 1, func(t *testing.T, c *sharedCluster) {
+	simulateBothLogs(t, 1, func(t *testing.T, c *sharedCluster) {
 		c.count(1, nil)
 		owner, gate := c.owner()
 		gate.Hold(isAppend)
@@ -195,7 +227,7 @@ func TestSharedWritesGoOnDuringAnUpload(t *testing.T) {
 }
 
 func TestSharedRegionReopensAfterAFailedApply(t *testing.T) {
-	simulateShared(t, 1, func(t *testing.T, c *sharedCluster) {
+	simulateBothLogs(t, 1, func(t *testing.T, c *sharedCluster) {
 		c.count(1, nil)
 		owner, _ := c.owner()
 		owner.faults.failOnce("Apply", ErrEngineFailed)

@@ -38,9 +38,13 @@ const (
 	drainWritePause = 2 * time.Second
 	// smallRegionBytes is the size of a drained region. The pings of all datanodes have less.
 	smallRegionBytes = 32 << 10
+	// emptyObjectBytes is the size of the objects that a deleted node log leaves.
+	emptyObjectBytes = 21
 )
 
 var extraTime = flag.Duration("extra-time", 0, "further time for a failover and a drain on shared storage, for a busy machine")
+
+func batching() []string { return []string{"-batch-interval", "20ms"} }
 
 // sharedRun is a cluster on shared storage.
 type sharedRun struct {
@@ -89,6 +93,9 @@ func TestSharedStorage(t *testing.T) {
 		{"paused owner", kitcluster.Config{Regions: 3}, underLoad((*sharedRun).pauseOwner)},
 		{"killed owner", kitcluster.Config{Regions: 24}, underLoad((*sharedRun).killOwner)},
 		{"drain", kitcluster.Config{Regions: drainedRegions * kitcluster.Size, Links: network}, (*sharedRun).drain},
+		{"batched, paused owner", kitcluster.Config{Regions: 3, NodeFlags: batching()}, underLoad((*sharedRun).pauseBatchingOwner)},
+		{"batched, killed owner", kitcluster.Config{Regions: 24, NodeFlags: batching()}, underLoad((*sharedRun).killOwner)},
+		{"switch", kitcluster.Config{Regions: 6}, underLoad((*sharedRun).switchLogs)},
 	} {
 		t.Run(scenario.name, func(t *testing.T) {
 			r := &sharedRun{run: newRun(t)}
@@ -204,6 +211,40 @@ func (r *sharedRun) pauseOwner() {
 	}
 	must(r.t, r.AwaitInSync(r.t.Context()))
 }
+
+// pauseBatchingOwner pauses a datanode with a segment on its way, which arrives after the failover.
+func (r *sharedRun) pauseBatchingOwner() {
+	node, err := r.Leader(r.t.Context())
+	must(r.t, err)
+	keys, err := r.KeysLedBy(r.t.Context(), node, "paused-")
+	must(r.t, err)
+	r.await("the owner sends a segment", func() bool { return r.proxies[node].hold(logPut) })
+	r.Nodes[node].Pause()
+	r.writeOnce(keys)
+	codes := r.proxies[node].release()
+	r.Nodes[node].Resume()
+	if slices.Contains(codes[logPut], http.StatusOK) {
+		r.t.Errorf("the store answers the late appends with %v", codes[logPut])
+	}
+	must(r.t, r.AwaitInSync(r.t.Context()))
+}
+
+// switchLogs turns batching on and off, by orderly restarts and by crashes.
+func (r *sharedRun) switchLogs() {
+	for _, flags := range [][]string{batching(), nil} {
+		r.NodeFlags = flags
+		r.restart(0)
+		r.awaitProgress()
+		r.kill(0, 1, 2)
+		must(r.t, r.AwaitInSync(r.t.Context()))
+		r.awaitProgress()
+		if flags != nil && !slices.ContainsFunc(r.tableKeys(), isInNodeLog) {
+			r.t.Error("the store has no node log")
+		}
+	}
+}
+
+func isInNodeLog(key string) bool { return strings.Contains(key, "/nodes/") }
 
 // timeWrites writes all keys concurrently, until ctx is done and at least once. It reads a key
 // before it overwrites it. It returns the time of the slowest request.
@@ -330,7 +371,15 @@ func (r *sharedRun) purge() {
 	_, err := r.Client.Metasrv().Router().Delete(r.t.Context(), &metasrvpb.DeleteRequest{TableName: name, Purge: true})
 	must(r.t, err)
 	must(r.t, r.Await(r.t.Context(), func(context.Context) error {
-		if left := r.tableKeys(); len(left) != 1 || path.Base(left[0]) != "tombstone" {
+		objects, err := shared.ListAll(r.t.Context(), r.store, fmt.Sprint(r.Client.Metasrv().ClusterID(), "/"), "")
+		must(r.t, err)
+		var left []string
+		for _, o := range objects {
+			if !isInNodeLog(o.Key) || o.Size > emptyObjectBytes {
+				left = append(left, o.Key)
+			}
+		}
+		if len(left) != 1 || path.Base(left[0]) != "tombstone" {
 			return fmt.Errorf("the purge has left %d objects: %v", len(left), left[:min(len(left), 10)])
 		}
 		return nil

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -39,6 +40,10 @@ func TestUpgradeOnSharedStorage(t *testing.T) {
 		{"move all regions to the old datanode", func() { r.gatherOn(oldNode) }},
 		{"fail over to new datanodes", func() { r.failOver(oldNode) }},
 		{"upgrade the last datanode", func() { r.upgradeNode(oldNode) }},
+		{"turn batching on", func() { r.restartAll(batching()) }},
+		{"offer batched regions to the release", r.checkReleaseRefusesBatchedRegions},
+		{"turn batching off", func() { r.restartAll(nil) }},
+		{"go back to the release", r.downgradeAll},
 	} {
 		t.Log(time.Now().Format("15:04:05.000"), step.name)
 		step.do()
@@ -67,6 +72,43 @@ func (r *sharedRun) upgradeMember() {
 	must(r.t, r.Member.Stop())
 	r.ReleasedMetasrv = ""
 	must(r.t, r.StartMember())
+}
+
+func (r *sharedRun) restartAll(flags []string) {
+	r.NodeFlags = flags
+	for _, node := range allNodes {
+		r.restart(node)
+	}
+}
+
+func (r *sharedRun) downgradeAll() {
+	for _, node := range allNodes {
+		r.Released[node] = *releasedProgram
+		r.restart(node)
+	}
+}
+
+// checkReleaseRefusesBatchedRegions kills all datanodes while their last writes are in node logs,
+// and starts only the release. If it opened a region, the history would lose these writes.
+func (r *sharedRun) checkReleaseRefusesBatchedRegions() {
+	const node = 0
+	r.sendKill(allNodes)
+	for _, killed := range r.Nodes {
+		<-killed.Done()
+	}
+	r.NodeFlags = nil
+	r.Released[node] = *releasedProgram
+	must(r.t, r.StartNode(node))
+	r.await("the release refuses a region", func() bool {
+		regions, err := r.ListRegions(r.t.Context())
+		return err == nil && strings.Contains(fmt.Sprint(regions), "format 2 needs a later release")
+	})
+	r.Nodes[node].Kill()
+	delete(r.Released, node)
+	r.NodeFlags = batching()
+	for _, node := range allNodes {
+		must(r.t, r.StartNode(node))
+	}
 }
 
 // gatherOn moves all regions to one datanode, and waits until it has stored their checkpoints.

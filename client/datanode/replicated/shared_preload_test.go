@@ -1,0 +1,121 @@
+package replicated
+
+import (
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// keysIn returns the keys in a folder of the only region.
+func (c *sharedCluster) keysIn(folder string) []string {
+	return slices.DeleteFunc(c.store.Keys(""), func(key string) bool {
+		return !strings.Contains(key, "/0/"+folder+"/")
+	})
+}
+
+func TestWritesGoOnWhileTheTargetLoads(t *testing.T) {
+	simulateBothLogs(t, 1, func(t *testing.T, c *sharedCluster) {
+		c.count(1, nil)
+		owner, _ := c.owner()
+		for i := range c.gates {
+			c.gates[i].Hold(isCheckpointRead)
+		}
+		slowest := c.underLoad(100*time.Millisecond, func() {
+			var draining sync.WaitGroup
+			draining.Go(func() { c.drain(owner) })
+			time.Sleep(1500 * time.Millisecond)
+			for i := range c.gates {
+				c.gates[i].Release()
+			}
+			draining.Wait()
+		})
+		if next, _ := c.owner(); next == owner || slowest >= 500*time.Millisecond {
+			t.Errorf("node %d has the region of node %d, and a write took %s", next.id, owner.id, slowest)
+		}
+	})
+}
+
+func TestMoveLoadsARegionOnce(t *testing.T) {
+	simulateBothLogs(t, 1, func(t *testing.T, c *sharedCluster) {
+		c.count(3, nil)
+		time.Sleep(recordDelay)
+		owner, _ := c.owner()
+		before := c.checkpointReads.Load()
+		c.drain(owner)
+		c.wantCount("3")
+		if reads := c.checkpointReads.Load() - before; reads != 1 {
+			t.Errorf("%d checkpoints were read", reads)
+		}
+	})
+}
+
+func TestOwnerRepairsARegionThatTheTargetCannotLoad(t *testing.T) {
+	for name, lost := range map[string]func(*sharedCluster) []string{
+		"a gap":           func(c *sharedCluster) []string { return c.keysIn("log")[3:4] },
+		"the last object": func(c *sharedCluster) []string { return c.keysIn("log")[5:] },
+		"the checkpoint":  func(c *sharedCluster) []string { return c.keysIn("checkpoint") },
+		"all objects":     func(c *sharedCluster) []string { return append(c.keysIn("checkpoint"), c.keysIn("log")...) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulateShared(t, 1, func(t *testing.T, c *sharedCluster) {
+				c.count(6, nil)
+				c.must(c.store.Delete(t.Context(), lost(c)))
+				owner, _ := c.owner()
+				c.drain(owner)
+				successor, _ := c.owner()
+				c.kill(successor)
+				c.wantCount("6")
+			})
+		})
+	}
+}
+
+func (c *sharedCluster) recoverRegion(request *metasrvpb.RecoverRegionsRequest) *metasrvpb.RegionRecovery {
+	c.t.Helper()
+	request.RegionIds = []uint64{uint64(c.firstRegion("t"))}
+	resp, err := c.Metasrv().Cluster().RecoverRegions(c.t.Context(), request)
+	c.must(err)
+	return resp.GetRegions()[0]
+}
+
+// loseWithOwner deletes objects, and kills the only process that has their content.
+func (c *sharedCluster) loseWithOwner(keys []string) {
+	c.must(c.store.Delete(c.t.Context(), keys))
+	owner, _ := c.owner()
+	c.kill(owner)
+	time.Sleep(15 * time.Second)
+}
+
+func TestRecoveryKeepsTheWritesBeforeAGap(t *testing.T) {
+	simulateShared(t, 1, func(t *testing.T, c *sharedCluster) {
+		c.count(6, nil)
+		time.Sleep(recordDelay)
+		keys := c.keysIn("log")
+		c.loseWithOwner(keys[len(keys)-4:][:1]) // three writes and their outcomes are at the end
+		if preview := c.recoverRegion(&metasrvpb.RecoverRegionsRequest{}); preview.GetRecovered() || preview.GetKeptWrites() != 3 {
+			t.Errorf("the preview is %v", preview)
+		}
+		if result := c.recoverRegion(&metasrvpb.RecoverRegionsRequest{AcceptDataLoss: true}); !result.GetRecovered() {
+			t.Errorf("the result is %v", result)
+		}
+		c.startWrite("4")()
+	})
+}
+
+func TestRecoveryWithoutACheckpointNeedsConsentToAnEmptyRegion(t *testing.T) {
+	simulateShared(t, 1, func(t *testing.T, c *sharedCluster) {
+		c.count(3, nil)
+		c.loseWithOwner(c.keysIn("checkpoint"))
+		if result := c.recoverRegion(&metasrvpb.RecoverRegionsRequest{AcceptDataLoss: true}); result.GetRecovered() {
+			t.Errorf("the result is %v", result)
+		}
+		if result := c.recoverRegion(&metasrvpb.RecoverRegionsRequest{AcceptDataLoss: true, RecreateEmpty: true}); !result.GetRecovered() {
+			t.Errorf("the result is %v", result)
+		}
+		c.startWrite("1")()
+	})
+}
