@@ -1,6 +1,7 @@
 package objectlog
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/binary"
@@ -25,7 +26,7 @@ type Snapshot struct {
 // partWriter divides what it gets into full parts and a tail.
 type partWriter struct {
 	partBytes int
-	// emit gets each full part, and may keep it.
+	// emit gets each full part, and must not keep it.
 	emit  func(part []byte) error
 	tail  []byte
 	bytes int64
@@ -37,7 +38,7 @@ func (w *partWriter) Write(p []byte) (int, error) {
 	for rest := p; len(rest) > 0 && w.err == nil; {
 		if len(w.tail) == w.partBytes {
 			w.err = w.emit(w.tail)
-			w.tail = make([]byte, 0, w.partBytes)
+			w.tail = w.tail[:0]
 		}
 		n := min(len(rest), w.partBytes-len(w.tail))
 		w.tail = append(w.tail, rest[:n]...)
@@ -69,7 +70,7 @@ func (l *Log) Snapshot(write func(io.Writer) error) (*Snapshot, error) {
 		return nil, err
 	}
 	buffer := &partWriter{partBytes: l.partBytes, emit: func(part []byte) error {
-		parts = append(parts, part)
+		parts = append(parts, bytes.Clone(part))
 		return nil
 	}}
 	if err := write(buffer); err != nil {
@@ -93,10 +94,10 @@ func (l *Log) Freeze(write func(io.Writer) error) (*Snapshot, error) {
 	return &Snapshot{l.end, write}, nil
 }
 
-func (l *Log) setSnapshotBytes(bytes int64) {
+func (l *Log) setSnapshotBytes(size int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.snapshotBytes = bytes
+	l.snapshotBytes = size
 }
 
 // Checkpoint stores a snapshot of this log. Later openings replay only the batches after it.
@@ -109,7 +110,8 @@ func (l *Log) Checkpoint(ctx context.Context, s *Snapshot) error {
 	parts := &partWriter{partBytes: l.partBytes, emit: func(part []byte) error {
 		name := partName(s.position, attempt.id, count)
 		count++
-		uploads.Go(func() error { return l.ensure(uploading, name, object{author: attempt, payload: part}) })
+		data := object{author: attempt, payload: part}.encode(name)
+		uploads.Go(func() error { return l.ensureEncoded(uploading, name, data) })
 		return uploading.Err()
 	}}
 	writeErr := s.write(parts)

@@ -143,7 +143,8 @@ func (s objects) seal(ctx context.Context) (last uint64, err error) {
 				return 0, err
 			}
 		}
-		if err := s.create(ctx, logName(last+1), fence); !errors.Is(err, shared.ErrExists) {
+		next := logName(last + 1)
+		if err := s.create(ctx, next, fence.encode(next)); !errors.Is(err, shared.ErrExists) {
 			return last, err
 		}
 	}

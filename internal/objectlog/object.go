@@ -120,9 +120,8 @@ func (s objects) readListed(ctx context.Context, name string) (object, error) {
 	return o, err
 }
 
-// create returns nil if it has stored o, and shared.ErrExists if the name is taken.
-func (s objects) create(ctx context.Context, name string, o object) error {
-	data := o.encode(name)
+// create returns nil if it has stored an encoded object, and shared.ErrExists if the name is taken.
+func (s objects) create(ctx context.Context, name string, data []byte) error {
 	for began := time.Now(); ; {
 		err := s.store.Create(ctx, s.prefix+name, data)
 		if err == nil || errors.Is(err, shared.ErrExists) || ctx.Err() != nil || time.Since(began) > maxOutage {
@@ -133,7 +132,11 @@ func (s objects) create(ctx context.Context, name string, o object) error {
 
 // ensure is create for an object whose content is right, whoever has stored it.
 func (s objects) ensure(ctx context.Context, name string, o object) error {
-	if err := s.create(ctx, name, o); err != nil && !errors.Is(err, shared.ErrExists) {
+	return s.ensureEncoded(ctx, name, o.encode(name))
+}
+
+func (s objects) ensureEncoded(ctx context.Context, name string, data []byte) error {
+	if err := s.create(ctx, name, data); err != nil && !errors.Is(err, shared.ErrExists) {
 		return fmt.Errorf("store %s%s: %w", s.prefix, name, err)
 	}
 	return nil
