@@ -20,6 +20,7 @@ var sharedKinds = []faultKind{
 	onSharedNode("shared-crash", (*fault).crashShared),
 	onSharedNode("shared-stop", (*fault).stopShared),
 	onSharedNode("shared-replace", (*fault).replaceShared),
+	onSharedNode("shared-switch", (*fault).switchShared),
 	onSharedNode("shared-pause", (*fault).pauseShared),
 	onSharedNode("shared-deaf", (*fault).cutOffShared),
 	onSharedNode("shared-no-store", (*fault).loseStore),
@@ -51,8 +52,12 @@ func (s *schedule) addShared(chosen []faultKind) {
 // startShared starts the datanodes of the shared store. Their first table is created as soon as the
 // cluster version allows it.
 func (c *cluster) startShared(nodes int) {
-	for range nodes {
-		c.addSharedNode(&c.shared.store)
+	for i := range nodes {
+		n := &sharedNode{c: c, store: &c.shared.store, preloads: i > 0}
+		if i%2 == 0 {
+			n.batchInterval = 50 * time.Millisecond
+		}
+		c.startSharedNode(n)
 	}
 	c.work.Go(c.watchSharedHealth)
 	c.work.Go(func() {
@@ -94,6 +99,19 @@ func (f *fault) stopShared(n *sharedNode) {
 	n.terminate()
 	f.pause(f.duration)
 	n.start()
+}
+
+// switchShared restarts a datanode with or without batching and preloads.
+func (f *fault) switchShared(n *sharedNode) {
+	f.locked(func() {
+		n.batchInterval = time.Duration(f.random.IntN(3)) * 50 * time.Millisecond
+		n.preloads = f.random.IntN(4) > 0
+	})
+	if f.random.IntN(2) == 0 {
+		f.crashShared(n)
+	} else {
+		f.stopShared(n)
+	}
 }
 
 // replaceShared replaces a datanode by one with another id, and removes it.

@@ -2,13 +2,9 @@ package regionsim
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
-	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -22,6 +18,7 @@ import (
 	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/memnet"
+	"github.com/metasrv/metasrv/raftfsm/memory"
 )
 
 // firstSharedNode is the id of the first datanode with a shared store.
@@ -53,6 +50,9 @@ type sharedNode struct {
 	program program
 	// tasks, if set, replaces the results of the tasks of ABILITY_PRELOAD.
 	tasks taskScript
+	// batchInterval applies to the next process. With preloads, that process is a shared.Preloader.
+	batchInterval time.Duration
+	preloads      bool
 }
 
 // sharedProcess is one process of a sharedNode. It implements shared.Engine and shared.Creator.
@@ -61,6 +61,8 @@ type sharedProcess struct {
 	host   *memnet.Host
 	store  shared.Store
 	keeper *client.RegionKeeper
+	// nodeLogs is short-lived, so that a schedule has many node logs and sweeps.
+	nodeLogs *objectlog.Node
 	// node is nil until the process has tested its store.
 	node *shared.Node[*openRegion]
 	// stop begins an orderly stop. ended is closed at the end of the process.
@@ -69,12 +71,19 @@ type sharedProcess struct {
 	killed bool
 	// blocked has the latest opening of each region that has failed because of sharedNode.needs.
 	blocked map[metasrv.RegionID]*metasrvpb.BlockedReplica
+	// preloaded has the regions that are about to move here.
+	preloaded map[metasrv.RegionID]*openRegion
 }
 
 // addSharedNode starts a datanode of store.
 func (c *cluster) addSharedNode(store *storetest.Memory) *sharedNode {
+	return c.startSharedNode(&sharedNode{c: c, store: store})
+}
+
+// startSharedNode gives a datanode its id, and starts it.
+func (c *cluster) startSharedNode(n *sharedNode) *sharedNode {
 	c.mu.Lock()
-	n := &sharedNode{c: c, id: uint64(firstSharedNode + len(c.shared.nodes)), store: store}
+	n.id = uint64(firstSharedNode + len(c.shared.nodes))
 	c.shared.nodes = append(c.shared.nodes, n)
 	c.mu.Unlock()
 	n.start()
@@ -106,7 +115,16 @@ func (n *sharedNode) start() {
 	var ctx context.Context
 	ctx, p.stop = context.WithCancel(c.ctx)
 	n.process, n.silentSince = p, time.Time{}
-	c.work.Go(func() { p.run(ctx, cfg) })
+	p.nodeLogs = objectlog.NewNode(objectlog.NodeConfig{
+		Store: p.store, Root: func() string { return fmt.Sprintf("%d/", uint64(memory.ClusterID)) },
+		Interval: n.batchInterval, MinSegments: 20, MaxAge: 30 * time.Second, Logger: logger(),
+	})
+	var engine shared.Engine[*openRegion] = p
+	if n.preloads {
+		p.preloaded = map[metasrv.RegionID]*openRegion{}
+		engine = preloadingProcess{p}
+	}
+	c.work.Go(func() { p.run(ctx, cfg, engine) })
 }
 
 // openAtOnce ends the transparent retries of a stream, as datanode.tap does.
@@ -121,13 +139,16 @@ func openAtOnce(
 }
 
 // run runs the process. If it fails, a supervisor starts another one.
-func (p *sharedProcess) run(ctx context.Context, cfg shared.Config) {
+func (p *sharedProcess) run(ctx context.Context, cfg shared.Config, engine shared.Engine[*openRegion]) {
 	c := p.n.c
-	node, err := shared.NewNode(ctx, cfg, p)
+	background, stopBackground := context.WithCancel(context.WithValue(c.ctx, mayDelete{}, true))
+	c.work.Go(func() { p.nodeLogs.Run(background) })
+	node, err := shared.NewNode(ctx, cfg, engine)
 	if err == nil {
 		c.locked(func() { p.node = node })
 		err = errors.Join(node.Run(ctx), node.Close())
 	}
+	stopBackground()
 	close(p.ended)
 	if ctx.Err() == nil && !errors.Is(err, metasrv.ErrNodeRemoved) && c.pause(time.Second) {
 		c.note("node %d has ended: %v", p.n.id, err)
@@ -215,84 +236,4 @@ func (p *sharedProcess) intercept(ctx context.Context, call storetest.Call) erro
 		c.checkPurge(p.n, call.Key)
 	}
 	return p.n.gate.Intercept(ctx, call)
-}
-
-// openRegion is one opening of a region. Its state is the list of the ids of its writes.
-type openRegion struct {
-	info shared.RegionInfo
-	log  *objectlog.Log
-	// turn is held during a write.
-	turn        chan struct{}
-	writes      []byte
-	checkpoints sync.WaitGroup
-	ctx         context.Context
-}
-
-func (p *sharedProcess) logConfig(info shared.RegionInfo) objectlog.Config {
-	return objectlog.Config{Store: p.store, Prefix: info.Prefix, MinLogBytes: 1 << 20} // 16 writes
-}
-
-func (p *sharedProcess) Create(ctx context.Context, info shared.RegionInfo) error {
-	return objectlog.Create(ctx, p.logConfig(info), func(io.Writer) error { return nil })
-}
-
-func (p *sharedProcess) Open(ctx context.Context, info shared.RegionInfo) (_ *openRegion, err error) {
-	if err := p.checkBlocked(info); err != nil {
-		return nil, err
-	}
-	var delay time.Duration
-	if p.n.c.locked(func() { delay, err = p.n.openDelay, p.n.openErr }); !sleep.For(ctx, delay) || err != nil {
-		return nil, errors.Join(err, ctx.Err())
-	}
-	r := &openRegion{info: info, turn: make(chan struct{}, 1), ctx: context.WithValue(ctx, mayDelete{}, true)}
-	r.log, err = objectlog.Open(ctx, p.logConfig(info), info.Epoch, objectlog.Replay{
-		Restore: func(snapshot io.Reader) (err error) {
-			r.writes, err = io.ReadAll(snapshot)
-			return err
-		},
-		Apply: func(batch []byte) error {
-			r.writes = append(r.writes, batch...)
-			return nil
-		},
-	})
-	p.n.c.checkOpening(p.n, info, slices.Clone(r.writes), err)
-	return r, err
-}
-
-func (p *sharedProcess) Close(_ context.Context, r *openRegion) error {
-	r.checkpoints.Wait()
-	return nil
-}
-
-func (p *sharedProcess) Purge(context.Context, shared.TableInfo) error { return nil }
-
-// write stores a write. The region's model counts it as acknowledged as soon as the log does, so
-// that the checks don't depend on the lease.
-func (r *openRegion) write(ctx context.Context, g *sharedRegion, id uint64) (int, error) {
-	select {
-	case r.turn <- struct{}{}:
-		defer func() { <-r.turn }()
-	case <-ctx.Done():
-		return 0, ctx.Err()
-	}
-	batch := binary.BigEndian.AppendUint64(nil, id)
-	if err := r.log.Append(r.ctx, batch); err != nil {
-		r.info.Resign(err)
-		return 0, err
-	}
-	r.writes = append(r.writes, batch...)
-	g.acknowledge(r.info.Epoch, id)
-	if !r.log.CheckpointDue() {
-		return len(batch), nil
-	}
-	snapshot, err := r.log.Snapshot(func(w io.Writer) error {
-		_, err := w.Write(r.writes)
-		return err
-	})
-	r.checkpoints.Go(func() {
-		if err == nil && r.log.Checkpoint(r.ctx, snapshot) == nil && r.log.Collect(r.ctx) == nil {
-			g.c.locked(func() { g.collectedIn = max(g.collectedIn, r.info.Epoch) })
-		}
-	})
-	return len(batch), nil
 }
