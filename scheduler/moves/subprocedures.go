@@ -108,7 +108,11 @@ func (d *Loop) planSubprocedures(
 				if err != nil {
 					return nil, err
 				}
-				usedSlots += obs.slotsFor(part.Spec, region)
+				slots := obs.slotsFor(part.Spec, region)
+				if part.Step == metasrvpb.ProcedureStep_PROCEDURE_STEP_CATCH_UP && obs.SharedStore(region) != 0 {
+					slots /= 2 // no write waits for a preload
+				}
+				usedSlots += slots
 			}
 		}
 	}
