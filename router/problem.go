@@ -155,8 +155,11 @@ func (h Health) sharedProblem(route *storagepb.RouteRecord, region *storagepb.Re
 		fault = h.describeSilence(owner.NodeId) + ", but owns it"
 	case c == OtherStorage || c == Removed:
 		fault = fmt.Sprintf("the process of node %d that owned it has ended", owner.NodeId)
+	case h.instructionErrorSuffix(owner) != "":
+		return fmt.Sprintf("node %d has not opened it%s; nobody can write; if objects are missing or damaged, put them back, or see: metactl region recover %s",
+			owner.NodeId, h.instructionErrorSuffix(owner), metasrv.RegionID(region.RegionId))
 	default:
-		return fmt.Sprintf("node %d has not opened it%s; nobody can write", owner.NodeId, h.instructionErrorSuffix(owner))
+		return fmt.Sprintf("node %d has not opened it; nobody can write", owner.NodeId)
 	}
 	switch {
 	case h.HasNextOwner != nil && !h.HasNextOwner(route):
