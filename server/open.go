@@ -108,7 +108,8 @@ func singleMemberBootstrapDelay(raftAddr string) time.Duration {
 // Appliers returns the command handlers of the replicated state machine, one per domain package.
 func Appliers() []state.Applier {
 	return quota.Enforce([]state.Applier{
-		kv.NewApplier(), catalog.NewApplierWithHook(router.AnnounceDefinition), router.NewApplierWithHook(new(heartbeat.Registrations).Of, decision.FollowRename),
+		kv.NewApplier(), catalog.NewApplierWithHook(router.AnnounceDefinition),
+		router.NewApplierWithHook(new(heartbeat.Registrations).Of, decision.FollowRename),
 		heartbeat.NewApplier(), lock.NewApplier(),
 		procedure.NewApplier(procedure.Effects{
 			ChangeRegions: router.Changer(heartbeat.Registration), SetReplicas: router.SetReplicas, Repartition: router.Repartition,

@@ -31,8 +31,8 @@ func TestStandstill(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, drain)
-	check("at the start", time.Minute, 1, StalledProcedure{1, 0})
-	check("later", 11*time.Minute, 1, StalledProcedure{1, 10 * time.Minute})
+	check("at the start", time.Minute, 1, StalledProcedure{ProcedureID: 1, For: 0})
+	check("later", 11*time.Minute, 1, StalledProcedure{ProcedureID: 1, For: 10 * time.Minute})
 	c.Connect(3, d.Tracker, d.Dispatcher)
 	obs := d.observe(t.Context(), c.View(), nil)
 	only, err := obs.Region(clustertest.RegionID(alone, 0))
@@ -49,7 +49,7 @@ func TestStandstill(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.MustPropose(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, part)
-	check("with a move that has just begun", 11*time.Minute, 2, StalledProcedure{1, 10 * time.Minute})
+	check("with a move that has just begun", 11*time.Minute, 2, StalledProcedure{ProcedureID: 1, For: 10 * time.Minute})
 	region, err := d.observe(t.Context(), c.View(), nil).Region(clustertest.RegionID(id, 0))
 	if err != nil {
 		t.Fatal(err)
@@ -58,6 +58,6 @@ func TestStandstill(t *testing.T) {
 		RegionId: region.RegionId, LeaderEpoch: region.LeaderEpoch, ConfVersion: region.ConfVersion,
 		Change: &storagepb.RegionChange_RemoveReplica{RemoveReplica: &storagepb.RemoveReplica{ReplicaId: observed.ReplicaOn(region, 1).ReplicaId}},
 	}}})
-	check("with less left", 12*time.Minute, 2, StalledProcedure{2, time.Minute}) // the move has waited since it began
-	check("later again", 15*time.Minute, 2, StalledProcedure{2, 4 * time.Minute})
+	check("with less left", 12*time.Minute, 2, StalledProcedure{ProcedureID: 2, For: time.Minute}) // the move has waited since it began
+	check("later again", 15*time.Minute, 2, StalledProcedure{ProcedureID: 2, For: 4 * time.Minute})
 }
