@@ -68,3 +68,20 @@ func TestRenameDoesNotCutAPreloadShort(t *testing.T) {
 		c.wantEndState(id, done)
 	})
 }
+
+// A member of 0.4.0 applies the same command, and must get the same route.
+func TestLimitLeavesASharedRouteAloneInVersion5(t *testing.T) {
+	s := &schedule{latency: time.Millisecond, timeouts: defaults, version: 5}
+	problems := problemsOf(t, s, 0, func(t *testing.T, c *scenario) {
+		c.joinShared(1)
+		id := uint64(c.sharedTable("t", 1)[0].id)
+		before := c.region(id).ConfVersion
+		c.alter("t", schema.SetOption(schema.OptionMaxWCUs, "777"))
+		if after := c.region(id).ConfVersion; after != before {
+			t.Errorf("conf_version went from %d to %d", before, after)
+		}
+	})
+	if len(problems) > 0 {
+		t.Error(problems)
+	}
+}
