@@ -101,6 +101,8 @@ func (p *sharedProcess) Close(ctx context.Context, r *openRegion) error {
 	return nil
 }
 
+func (p *sharedProcess) IgnoresRenames() bool { return true }
+
 func (p *sharedProcess) Purge(ctx context.Context, table shared.TableInfo) error {
 	return p.nodeLogs.Purge(context.WithValue(ctx, mayDelete{}, true), table.Prefix)
 }

@@ -69,10 +69,11 @@ func (e *objectEngine) startBackground(ctx context.Context, cluster func() uint6
 }
 
 var (
-	_ shared.Creator      = (*objectEngine)(nil)
-	_ shared.Preloader    = (*objectEngine)(nil)
-	_ shared.Recoverer    = (*objectEngine)(nil)
-	_ shared.MovePreparer = (*sharedRegion)(nil)
+	_ shared.Creator       = (*objectEngine)(nil)
+	_ shared.Preloader     = (*objectEngine)(nil)
+	_ shared.RenameIgnorer = (*objectEngine)(nil)
+	_ shared.Recoverer     = (*objectEngine)(nil)
+	_ shared.MovePreparer  = (*sharedRegion)(nil)
 )
 
 func (e *objectEngine) logConfig(info shared.RegionInfo) objectlog.Config {
@@ -133,6 +134,9 @@ func (e *objectEngine) Open(ctx context.Context, info shared.RegionInfo) (_ *sha
 func (e *objectEngine) reportProgram() *metasrvpb.ProgramReport {
 	return &metasrvpb.ProgramReport{StoredDataVersion: uint32(e.dataVersion.Load())}
 }
+
+// IgnoresRenames implements shared.RenameIgnorer. As on a disk, a machine keeps its first name.
+func (e *objectEngine) IgnoresRenames() bool { return true }
 
 // Purge removes the table's writes from the node logs. The Node deletes its other objects.
 func (e *objectEngine) Purge(ctx context.Context, table shared.TableInfo) error {

@@ -47,6 +47,13 @@ type HandoverPreparer interface {
 	PrepareHandover(ctx context.Context)
 }
 
+// RenameIgnorer is an Engine that may declare that it doesn't use the names of its tables. Its
+// regions then stay open during a rename, with their first RegionInfo. The regions of other engines
+// are closed, and opened in the next epoch.
+type RenameIgnorer interface {
+	IgnoresRenames() bool
+}
+
 // Preloader is an Engine that loads a region before a planned move, while the old owner still
 // serves it. Clients then wait only briefly, and a region that can't be loaded stays where it is.
 type Preloader interface {

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -41,6 +42,8 @@ type engine struct {
 	calls []string
 	// hooks replace the results of calls.
 	hooks map[string]func(context.Context) error
+	// usesNames is the opposite of IgnoresRenames.
+	usesNames atomic.Bool
 }
 
 func (e *engine) on(call string, hook func(context.Context) error) {
@@ -71,6 +74,8 @@ func (e *engine) Open(ctx context.Context, info shared.RegionInfo) (*region, err
 func (e *engine) Close(ctx context.Context, r *region) error {
 	return e.call(ctx, "close %d@%d", r.Region.Number(), r.Epoch)
 }
+
+func (e *engine) IgnoresRenames() bool { return !e.usesNames.Load() }
 
 func (e *engine) Purge(ctx context.Context, table shared.TableInfo) error {
 	return e.call(ctx, "purge %s", table.Prefix)

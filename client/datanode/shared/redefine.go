@@ -28,6 +28,9 @@ func (o *opening[R]) readiness() <-chan struct{} {
 // rename. Each new owner gets a new replica id, so no other process has owned the region between
 // two epochs of one replica. The engine's fence therefore still holds. o.mu is held.
 func (o *opening[R]) canStayOpen(table *metasrvpb.Table, config *metasrvpb.RegionConfig) bool {
+	if engine, ok := o.node.engine.(RenameIgnorer); !ok || !engine.IgnoresRenames() {
+		return false
+	}
 	return config.GetLeaderReplicaId() == uint64(o.replica) && o.ctx.Err() == nil && isClosed(o.opened) &&
 		table.GetSchemaVersion() > o.table.GetSchemaVersion() && table.GetState() == o.table.GetState()
 }

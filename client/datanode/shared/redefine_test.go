@@ -79,3 +79,12 @@ func TestNewReplicaIsOpenedAlthoughItsTableHasChanged(t *testing.T) {
 		s.expect(t, "open 0@1", "close 0@1", "open 0@3")
 	})
 }
+
+func TestEngineThatUsesNamesOpensARenamedRegionAgain(t *testing.T) {
+	runScript(t, func(t *testing.T, s *script) {
+		s.usesNames.Store(true)
+		s.open(config(0, 1))
+		s.openTable(s.table(tableID, 2), renamedConfig())
+		s.expect(t, "open 0@1", "close 0@1", "open 0@2")
+	})
+}
