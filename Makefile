@@ -653,6 +653,11 @@ bench-shared-storage: ## Measure the latency of a write on an S3 server, and its
 	@$(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/metasrv ./examples/kv
 	$(SHARED_STORAGE) -run '^$$' -bench SharedWrite -benchtime 1x -count $(ROUNDS)
 
+.PHONY: bench-shared-cost
+bench-shared-cost: ## Measure the monthly price of 1,000 writes a second on shared storage, and a failover with batching (half an hour; DURATION for each price)
+	@$(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/metasrv ./examples/kv
+	$(KV_HISTORY) -timeout 0 -run '^$$' -bench '$(or $(ONLY),SharedCost|BatchedFailover)' -benchtime 1x -cost-time $(if $(filter file,$(origin DURATION)),10m,$(DURATION))
+
 .PHONY: bench-quick
 bench-quick: bench-tools ## Show in a minute or two that the comparison works; its results mean nothing
 	$(BENCH) -quick -only '$(ONLY)'

@@ -96,6 +96,7 @@ type storeProxy struct {
 
 	mu      sync.Mutex
 	counts  map[requestKind]int
+	bill    bill
 	holding map[requestKind]bool
 	held    []heldRequest
 }
@@ -127,6 +128,7 @@ func (p *storeProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	kind := kindOf(r, body)
 	p.mu.Lock()
 	p.counts[kind]++
+	p.bill.add(r, len(body))
 	holds := p.holding[kind]
 	if holds {
 		p.held = append(p.held, heldRequest{kind, r.Clone(context.Background())})
