@@ -14,8 +14,12 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
-// roleTimeout limits one retrieval of a role's credentials.
-const roleTimeout = 10 * time.Second
+const (
+	// roleTimeout limits one retrieval of a role's credentials.
+	roleTimeout = 10 * time.Second
+	// refreshInterval is the shortest time between the starts of two refreshes in the background.
+	refreshInterval = 10 * time.Second
+)
 
 // credentialChain provides the keys of the environment or of a profile, or else the credentials of
 // a role. Unlike credentials.Chain, it returns the error of a role, and then tries no other role.
@@ -26,6 +30,16 @@ type credentialChain struct {
 	// role is the source of cached, or nil.
 	role   *role
 	cached credentials.Value
+	// refresh gets the result of the refresh that began at refreshedAt. It is nil once that is read.
+	refresh     chan refreshResult
+	refreshedAt time.Time
+}
+
+// refreshResult has the credentials of a role, unless err is set.
+type refreshResult struct {
+	role  *role
+	value credentials.Value
+	err   error
 }
 
 func newCredentials(o Options) *credentials.Credentials {
@@ -40,8 +54,10 @@ func (c *credentialChain) Retrieve() (credentials.Value, error) {
 	return c.RetrieveWithCredContext(&credentials.CredContext{})
 }
 
-// RetrieveWithCredContext returns empty credentials if no source is configured.
+// RetrieveWithCredContext returns empty credentials if no source is configured. It waits for a
+// role only if it has no valid credentials.
 func (c *credentialChain) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
+	c.collectRefresh()
 	if c.role != nil && !c.role.provider.IsExpired() {
 		return c.cached, nil
 	}
@@ -53,13 +69,47 @@ func (c *credentialChain) RetrieveWithCredContext(cc *credentials.CredContext) (
 	if r == nil {
 		return keys, err
 	}
-	switch fresh, err := r.retrieve(cmp.Or(cc.Context, context.Background())); {
-	case err == nil:
-		c.role, c.cached = r, fresh
-	case time.Now().After(c.cached.Expiration): // the refresh begins before the expiry
+	if time.Now().Before(c.cached.Expiration) { // the refresh begins before the expiry
+		c.startRefresh(r)
+		return c.cached, nil
+	}
+	fresh, err := r.retrieve(cmp.Or(cc.Context, context.Background()))
+	if err != nil {
 		return credentials.Value{}, fmt.Errorf("%s: %w. %s", r.name, err, r.advice)
 	}
-	return c.cached, nil
+	c.role = r
+	c.cached = fresh
+	c.refresh = nil // its result would be older
+	return fresh, nil
+}
+
+// startRefresh retrieves credentials in the background, unless a refresh runs or has just begun.
+// The goroutine ends within roleTimeout.
+func (c *credentialChain) startRefresh(r *role) {
+	if c.refresh != nil || time.Since(c.refreshedAt) < refreshInterval {
+		return
+	}
+	done := make(chan refreshResult, 1)
+	c.refresh = done
+	c.refreshedAt = time.Now()
+	go func() {
+		value, err := r.retrieve(context.Background())
+		done <- refreshResult{r, value, err}
+	}()
+}
+
+// collectRefresh caches the result of a refresh that has ended. It drops an error, because the
+// first retrieval after the expiry returns its own.
+func (c *credentialChain) collectRefresh() {
+	select {
+	case result := <-c.refresh:
+		c.refresh = nil
+		if result.err == nil {
+			c.role = result.role
+			c.cached = result.value
+		}
+	default:
+	}
 }
 
 // retrieve requests new credentials. It reads token files anew, because they are rotated.

@@ -199,18 +199,26 @@ func TestRoleIsRefreshed(t *testing.T) {
 	for source, env := range map[string]string{"web": withWebIdentity, "container": withPodIdentity} {
 		cloud := startCloud(t, env)
 		chain := &credentialChain{keys: credentials.NewEnvAWS()}
-		wantThenAge := func(token string) {
+		want := func(token string) {
 			t.Helper()
 			if got, err := chain.Retrieve(); err != nil || got.AccessKeyID != source+"-"+token {
 				t.Fatalf("%s: got the key %q, %v, want the token %s", source, got.AccessKeyID, err, token)
 			}
-			chain.role.provider.CurrentTime = func() time.Time { return time.Now().Add(50 * time.Minute) }
 		}
-		wantThenAge("first")
+		refresh := func(oldToken string) {
+			t.Helper()
+			chain.role.provider.CurrentTime = func() time.Time { return time.Now().Add(50 * time.Minute) }
+			chain.refreshedAt = time.Time{}
+			want(oldToken)
+			chain.refresh <- <-chain.refresh // waits for the result
+		}
+		want("first")
 		cloud.setToken(t, "rotated")
-		wantThenAge("rotated")
+		refresh("first")
+		want("rotated")
 		cloud.down.Store(true)
-		wantThenAge("rotated")
+		refresh("rotated")
+		want("rotated")
 		chain.cached.Expiration = time.Now().Add(-time.Second)
 		if _, err := chain.Retrieve(); err == nil || !strings.Contains(err.Error(), chain.role.name) {
 			t.Errorf("%s: expired credentials: %v", source, err)
@@ -230,6 +238,36 @@ func TestSilentRoleTimesOut(t *testing.T) {
 			err := upload(t, Options{})
 			if err == nil || !strings.Contains(err.Error(), "no response within 10s") || time.Since(began) != roleTimeout {
 				t.Errorf("%s: after %s: %v", env, time.Since(began), err)
+			}
+		})
+	}
+}
+
+func TestFailingRefreshDelaysNoRequest(t *testing.T) {
+	for _, hangs := range []bool{true, false} {
+		startCloud(t, withPodIdentity)
+		synctest.Test(t, func(t *testing.T) {
+			var attempts atomic.Int64
+			buckettest.SetDialer(t, func(context.Context, string, string) (net.Conn, error) {
+				attempts.Add(1)
+				if !hangs {
+					return nil, net.ErrClosed
+				}
+				unread, _ := net.Pipe()
+				return unread, nil
+			})
+			valid := credentials.Value{AccessKeyID: "valid", Expiration: time.Now().Add(time.Hour)}
+			chain := &credentialChain{keys: credentials.NewEnvAWS(), role: &role{}, cached: valid}
+			for range 60 {
+				began := time.Now()
+				if got, err := chain.Retrieve(); err != nil || got != valid || time.Since(began) > 0 {
+					t.Fatalf("got the key %q, %v after %s", got.AccessKeyID, err, time.Since(began))
+				}
+				time.Sleep(time.Second)
+			}
+			time.Sleep(roleTimeout)
+			if got := attempts.Load(); got < 5 || got > 6 {
+				t.Errorf("a minute has %d attempts, want one for each %s", got, refreshInterval)
 			}
 		})
 	}
