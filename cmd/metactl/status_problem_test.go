@@ -177,6 +177,11 @@ func exampleProblems() map[string][]health.Problem {
 	blocked := nodehealth.Blocked{Node: 1, Region: 1 << 42, NeededBuild: "v1"}
 	all["ReplicasBlocked"] = []health.Problem{health.ReplicasBlocked([]nodehealth.Blocked{blocked})}
 	all["RegionsBlocked"] = []health.Problem{health.RegionsBlocked([]nodehealth.BlockedRegion{{Blocked: blocked, SharedStore: 7}})}
+	store := nodehealth.StoreFault{Store: 7, Nodes: []metasrv.NodeID{1, 2}, Total: 3, Evidence: "access denied"}
+	all["StoreFails"] = []health.Problem{health.StoreFails(store, "s3://data/p")}
+	all["StoreUpkeepFails"] = []health.Problem{health.StoreUpkeepFails(store, "")}
+	store.Evidence = "a second creation of an object has succeeded"
+	all["StoreUnsafe"] = []health.Problem{health.StoreUnsafe(store, "s3://data/p")}
 	all["NodeLacksAbilities"] = []health.Problem{health.NodeLacksAbilities(3, metasrvpb.AbilitiesOf(metasrvpb.Ability_ABILITY_TTL), 2, 1)}
 	all["NodeLacksDataVersion"] = []health.Problem{health.NodeLacksDataVersion(3, &metasrvpb.DataVersionRange{Lowest: 1, Highest: 1}, 2, "v2/0a1b", 1)}
 	all["TableBackupsStopped"] = []health.Problem{
@@ -319,6 +324,7 @@ func servingFaults() (problems []health.Problem) {
 	replica := nodehealth.Party{Node: 1, Region: 1 << 42, Replica: 2}
 	return append(problems,
 		health.CannotServe(nodehealth.Finding{Party: node, Cause: nodehealth.StorageHangs}, nil, false),
+		health.CannotServe(nodehealth.Finding{Party: node, Cause: nodehealth.StoreUnreachable, Evidence: "access denied"}, nil, false),
 		health.CannotServe(nodehealth.Finding{Party: replica, Cause: nodehealth.StorageFails, Suspect: true}, nil, false))
 }
 

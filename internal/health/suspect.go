@@ -42,7 +42,8 @@ func (p Problem) withFixOf(f nodehealth.Finding, isLastCopy bool) Problem {
 	switch f.Cause {
 	case nodehealth.StoreUnreachable:
 		if !f.Suspect {
-			return p.run("No datanode reaches that store, so metasrv moves nothing. Look at the store, its network and its credentials, then wait", cmdAwaitCatchUp)
+			return p.advise("metasrv moves nothing until other datanodes show that the store works").
+				run("Look at the store, and at the network and the credentials of this datanode. Then wait", cmdAwaitCatchUp)
 		}
 		p = p.advise("Other datanodes reach the store, and take over. Look at the network and the credentials of this one")
 	case nodehealth.Unreachable:

@@ -197,7 +197,7 @@ func TestNodeOnProbationShowsThatItsStoreWorks(t *testing.T) {
 		f.arrive(6*time.Second, late(2*time.Second, 2))
 	}
 	f.nodes[1].Report.SharedStoreError = "access denied"
-	f.run(5)
+	f.run(31)
 	if got := f.suspects(); got[1] != StoreUnreachable {
 		t.Errorf("the suspects are %v", got)
 	}

@@ -60,7 +60,8 @@ type Node struct {
 	// Restarts has the times of the last unannounced restarts, oldest first.
 	Restarts []time.Time
 	// hold belongs to Registry.AwaitsVerdict.
-	hold hold
+	hold  hold
+	store storeHistory
 }
 
 // maxAge is how long a report counts. In that time, each running node sends two new ones.
@@ -99,7 +100,9 @@ func Judge(previous Verdict, r Reports) Verdict {
 	}
 	v.FailedLinks = links
 	v.carryOver(previous, r.Now)
-	v.chooseSuspects(r)
+	stores := v.tallyStores(r)
+	v.chooseSuspects(r, stores)
+	v.listStoreFaults(stores, r.Now)
 	for party := range v.probations {
 		v.avoided[party.Node] = v.avoided[party.Node] || v.OnProbation(party, r.Now)
 	}
@@ -162,7 +165,7 @@ func (v *Verdict) carryOver(previous Verdict, now time.Time) {
 
 // chooseSuspects lists the confirmed findings, and marks the suspects among them. They are on at
 // most half of the nodes.
-func (v *Verdict) chooseSuspects(r Reports) {
+func (v *Verdict) chooseSuspects(r Reports, stores map[metasrv.StoreID]*storeTally) {
 	for _, f := range v.symptoms {
 		if f.confirmed {
 			v.Findings = append(v.Findings, f)
@@ -174,7 +177,7 @@ func (v *Verdict) chooseSuspects(r Reports) {
 	for i, f := range v.Findings {
 		switch isCommon := 2*affected[f.Cause] > nodes; {
 		case f.Cause == StoreUnreachable:
-			f.Suspect = f.lastSeen.Equal(r.Now) && v.isStoreReached(r, r.Nodes[f.Node].SharedStore)
+			f.Suspect = r.isStoreSuspect(f, stores)
 		case f.Cause == StorageFails, r.Nodes[f.Node].Drained, !v.FlapsUntil(f.Node).IsZero(): // judgeFlaps has its own limit
 			f.Suspect = true
 		case isCommon && !f.Suspect, !chosen[f.Node] && len(chosen) >= nodes/2:
@@ -184,18 +187,6 @@ func (v *Verdict) chooseSuspects(r Reports) {
 		}
 		v.Findings[i], v.symptoms[f.Party] = f, f
 	}
-}
-
-// isStoreReached reports whether some datanode uses store without a current symptom. Otherwise the
-// store is at fault, and no node is.
-func (v *Verdict) isStoreReached(r Reports, store metasrv.StoreID) bool {
-	for id, n := range r.Nodes {
-		cause := v.symptoms[Party{Node: id}].Cause
-		if n.SharedStore == store && r.isCurrent(n) && (cause == 0 || cause == Flapping) {
-			return true
-		}
-	}
-	return false
 }
 
 // byUrgency puts the findings that block requests first. Among them, the newest comes first,

@@ -83,6 +83,10 @@ func (g *Registry) RecordNode(id metasrv.NodeID, n Node) {
 		kept := n.Restarts[max(0, len(n.Restarts)+1-crashLoopRestarts):]
 		n.Restarts = append(slices.Clip(kept), n.ReportedAt)
 	}
+	if n.Incarnation == before.Incarnation {
+		n.store = before.store
+	}
+	n.store = n.store.after(n)
 	g.nodes[id] = n
 }
 
@@ -90,7 +94,8 @@ func (g *Registry) RecordNode(id metasrv.NodeID, n Node) {
 func sanitize(node metasrv.NodeID, r *metasrvpb.HealthReport) *metasrvpb.HealthReport {
 	clean := &metasrvpb.HealthReport{
 		SyncTimeUs: r.GetSyncTimeUs(), Pings: r.GetPings(), IdleMs: r.GetIdleMs(), Overloaded: r.GetOverloaded(), Copying: r.GetCopying(),
-		SharedStoreError: Printable(r.GetSharedStoreError()),
+		SharedStoreError: Printable(r.GetSharedStoreError()), SharedStoreProbeUs: new(r.GetSharedStoreProbeUs()),
+		SharedStoreUpkeepError: new(Printable(r.GetSharedStoreUpkeepError())), SharedStoreUnsafe: new(Printable(r.GetSharedStoreUnsafe())),
 	}
 	for _, f := range head(r.GetStorageFaults()) {
 		if (f.GetRegionId() == 0) == (f.GetReplicaId() == 0) {

@@ -232,7 +232,7 @@ func TestNothingMovesWhileNoNodeReachesTheStore(t *testing.T) {
 		nodes := c.joinShared(3)
 		regions := c.sharedTable("t", 3)
 		c.setStoreDown(true)
-		c.awaitStatus("can't use its shared store", errStoreDown.Error(), "No datanode reaches that store, so metasrv moves nothing")
+		c.awaitStatus("fails or is slow for 3 of its 3 datanodes", errStoreDown.Error(), "metasrv moves nothing")
 		c.awaitStatus("3 regions can't be written")
 		owners := func() []*sharedNode { return []*sharedNode{regions[0].node(), regions[1].node(), regions[2].node()} }
 		before, id := owners(), c.start(drain(nodes[0].id))
@@ -562,7 +562,7 @@ func TestNewTablesWaitForTheListOfTheirStore(t *testing.T) {
 		n.kill()
 		c.restoreFrom(backup)
 		time.Sleep(time.Minute)
-		n.gate.Hold(func(call storetest.Call) bool { return call.Op == storetest.List })
+		n.gate.Hold(func(call storetest.Call) bool { return call.Op == storetest.List && contains(call.Key, "/catalog/") })
 		n.start()
 		c.awaitStatus("tables may still be missing after the restore")
 		if _, err := c.createSharedTable(sharedTable("t", 1)); !contains(fmt.Sprint(err), "still being restored") {

@@ -19,7 +19,7 @@ var (
 	// problemDetectors and noticeDetectors run on the metasrv leader.
 	problemDetectors = []detector{
 		reportedProblems, membershipProblems,
-		takeoverProblems, sharedAddressProblems, servingProblems, damageProblems, blockedProblems, schemaProblems, deletionProblems,
+		takeoverProblems, sharedAddressProblems, storeProblems, servingProblems, damageProblems, blockedProblems, schemaProblems, deletionProblems,
 		foreignNodeProblems, protocolProblems, paceProblems, violationProblems,
 		failoverProblems, quotaProblems,
 	}

@@ -100,6 +100,15 @@ var clusterFaults = []fault{
 		s.takeovers = []health.Takeover{{Node: 1, First: health.Contender{LastReplica: someRegion}}}
 	}},
 	{"shared_node_address", func(s *snapshot) { s.sharedAddr, s.nodesAtAddr = "10.0.0.4:4001", []metasrv.NodeID{1, 2} }},
+	{"store_unreachable", func(s *snapshot) {
+		s.verdict.FailingStores = []nodehealth.StoreFault{{Store: 7, Nodes: []metasrv.NodeID{1}}}
+	}},
+	{"store_unsafe", func(s *snapshot) {
+		s.verdict.UnsafeStores = []nodehealth.StoreFault{{Store: 7, Nodes: []metasrv.NodeID{1}}}
+	}},
+	{"store_upkeep_fails", func(s *snapshot) {
+		s.verdict.FailingUpkeep = []nodehealth.StoreFault{{Store: 7, Nodes: []metasrv.NodeID{1}}}
+	}},
 	{"failing_requests", func(s *snapshot) { s.failingRegions = map[metasrv.RegionID]nodehealth.FailingRegion{someRegion: {}} }},
 	{"damaged_last_copy", func(s *snapshot) { s.damagedLastCopies = []heartbeat.DamagedReplica{{Node: 1}} }},
 	{"damaged_engine", func(s *snapshot) { s.stranded = []heartbeat.DamagedReplica{{Node: 1}} }},

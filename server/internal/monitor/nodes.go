@@ -20,6 +20,9 @@ import (
 func servingProblems(s *snapshot) (problems []health.Problem) {
 	byCause := map[nodehealth.Cause][]nodehealth.Finding{}
 	for _, f := range s.verdict.Findings {
+		if isExplainedByStore(s, f) {
+			continue
+		}
 		if node, err := heartbeat.Node(s.view, f.Node); err == nil && node.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_DRAINED && f.Cause != nodehealth.Flapping {
 			byCause[f.Cause] = append(byCause[f.Cause], f)
 		}
