@@ -34,6 +34,7 @@ func (r *sharedRegion) takeCheckpoints(ctx context.Context) {
 		if err == nil {
 			err = r.log.Collect(ctx)
 		}
+		r.info.ReportUpkeep(err)
 		if errors.Is(err, ErrEngineFailed) {
 			r.info.Resign(err)
 		} else if err != nil && ctx.Err() == nil {

@@ -107,6 +107,7 @@ type RegionInfo struct {
 	owner interface {
 		checkLease() error
 		resign(cause error)
+		reportUpkeep(err error)
 	}
 }
 

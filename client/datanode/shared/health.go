@@ -3,8 +3,10 @@ package shared
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -30,12 +32,15 @@ const (
 
 // health has what a Node has seen of its store, its peers, its processor and its requests.
 type health struct {
-	pings ping.Monitor
+	pings  ping.Monitor
+	upkeep upkeep
 
 	mu sync.Mutex
 	// probingSince is the start of the first probe after the last successful one, or zero.
 	probingSince time.Time
 	probeErr     error
+	// probeTimes has the times of the last probes, including their failed attempts.
+	probeTimes [4]time.Duration
 	// tickedAt is the last round of watchPeers, and lateAt is the last late one.
 	tickedAt, lateAt time.Time
 	requestedAt      time.Time
@@ -51,32 +56,66 @@ func (h *health) noteRequest() { h.update(func() { h.requestedAt = time.Now() })
 
 // watchStore probes the store until ctx is done.
 func (h *health) watchStore(ctx context.Context, store Store, id uint64, logger *slog.Logger) {
-	for pause, timeout := probeInterval, probeTimeout; sleep.For(ctx, pause); {
-		failing := pause != probeInterval
-		if !failing {
-			h.update(func() { h.probingSince = time.Now() })
+	key := probePrefix + rand.Text()
+	for next := time.Now().Add(probeInterval); sleep.For(ctx, time.Until(next)); {
+		if !h.probeUntilSuccess(ctx, store, id, key, logger) {
+			return
 		}
-		limited, cancel := context.WithTimeout(ctx, timeout)
-		err := probeStore(limited, store, id)
-		if limited.Err() != nil {
-			timeout = min(2*timeout, maxProbeTimeout)
-		}
+		next = time.Now().Add(probeInterval)
+		limited, cancel := context.WithDeadline(ctx, next)
+		err := store.Delete(limited, []string{key})
 		cancel()
-		h.update(func() {
-			if h.probeErr, pause = err, probeRetryInterval; err == nil {
-				h.probingSince, pause, timeout = time.Time{}, probeInterval, probeTimeout
-			}
-		})
-		if err != nil && !failing && ctx.Err() == nil {
-			logger.Warn("a probe of the shared store has failed", "error", err)
-		} else if err == nil && failing {
-			logger.Info("the shared store works again")
+		h.upkeep.noteDeletion(err)
+		if err == nil { // otherwise the key is used again, so that objects don't pile up
+			key = probePrefix + rand.Text()
 		}
 	}
 }
 
-// probeStore reads, creates and deletes an object. The marker shows an emptied or replaced store.
-func probeStore(ctx context.Context, store Store, id uint64) error {
+// probeUntilSuccess repeats a probe until it succeeds. It returns false if ctx is done before.
+func (h *health) probeUntilSuccess(ctx context.Context, store Store, id uint64, key string, logger *slog.Logger) bool {
+	h.update(func() { h.probingSince = time.Now() })
+	timeout := probeTimeout
+	for attempt := 1; ; attempt++ {
+		limited, cancel := context.WithTimeout(ctx, timeout)
+		err := probeStore(limited, store, id, key)
+		if limited.Err() != nil {
+			timeout = min(2*timeout, maxProbeTimeout)
+		}
+		cancel()
+		h.noteProbe(err)
+		switch {
+		case err == nil && attempt > 1:
+			logger.Info("the shared store works again")
+			return true
+		case err == nil:
+			return true
+		case attempt == 1 && ctx.Err() == nil:
+			logger.Warn("a probe of the shared store has failed", "error", err)
+		}
+		if !sleep.For(ctx, probeRetryInterval) {
+			return false
+		}
+	}
+}
+
+// noteProbe records the outcome of an attempt.
+func (h *health) noteProbe(err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.probeErr = err
+	if err != nil {
+		h.upkeep.noteFailedProbe()
+		return
+	}
+	copy(h.probeTimes[1:], h.probeTimes[:])
+	h.probeTimes[0] = max(time.Since(h.probingSince), time.Microsecond) // 0 means unknown
+	h.probingSince = time.Time{}
+}
+
+// probeStore reads the marker, which shows an emptied or replaced store, and creates an object. The
+// object may be left from an earlier attempt or probe.
+func probeStore(ctx context.Context, store Store, id uint64, key string) error {
 	found, err := readStoreID(ctx, store)
 	if err != nil {
 		return err
@@ -84,11 +123,9 @@ func probeStore(ctx context.Context, store Store, id uint64) error {
 	if found != id {
 		return fmt.Errorf("the store has the id %d, but had %d when this node started", found, id)
 	}
-	key := probePrefix + rand.Text()
-	if err := store.Create(ctx, key, []byte("probe\n")); err != nil {
+	if err := store.Create(ctx, key, []byte("probe\n")); !errors.Is(err, ErrExists) {
 		return err
 	}
-	_ = store.Delete(ctx, []string{key}) // regions can be served without deletions
 	return nil
 }
 
@@ -128,8 +165,20 @@ func (h *health) report(pings bool) *metasrvpb.HealthReport {
 	if !h.probingSince.IsZero() && time.Since(h.probingSince) >= storeFailureTime {
 		report.SharedStoreError = "the store doesn't respond"
 		if h.probeErr != nil {
-			report.SharedStoreError = strings.ToValidUTF8(fmt.Sprintf("%.300s", h.probeErr), "?")
+			report.SharedStoreError = reportedText(h.probeErr)
 		}
+	}
+	if longest := slices.Max(h.probeTimes[:]); longest > 0 {
+		if !h.probingSince.IsZero() {
+			longest = max(longest, time.Since(h.probingSince))
+		}
+		report.SharedStoreProbeUs = new(uint64(longest.Microseconds()))
+	}
+	if err := h.upkeep.failure(); err != nil {
+		report.SharedStoreUpkeepError = new(reportedText(err))
 	}
 	return report
 }
+
+// reportedText returns the start of an error as a valid string for a report.
+func reportedText(err error) string { return strings.ToValidUTF8(fmt.Sprintf("%.300s", err), "?") }
