@@ -26,6 +26,9 @@ func (n *Node[R]) openings() []*opening[R] {
 func (n *Node[R]) collect(ctx context.Context) (client.HeartbeatReport, error) {
 	report := client.HeartbeatReport{Health: n.health.report(n.cfg.Pinger != nil)}
 	report.Health.RefusedSenders = n.guard.RefusedSenders(func(metasrv.RegionID) uint64 { return 0 })
+	if n.store.unsafe != "" {
+		report.Health.SharedStoreUnsafe = new(string(n.store.unsafe))
+	}
 	if n.stopping.Load() {
 		n.prepareHandovers(ctx)
 	}
