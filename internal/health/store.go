@@ -26,7 +26,8 @@ func StoreUpkeepFails(f nodehealth.StoreFault, location string) Problem {
 			nameStore(f, location), plural.Count(len(f.Nodes), "datanode"), f.Nodes[0], f.Evidence).
 		ofStore(f).
 		advise("No rows are lost, but the store grows, and each failed checkpoint makes a takeover slower").
-		run("Fix that error: datanodes must be able to list and delete objects, and to upload objects of 5 MiB. They retry by themselves, so then wait", cmdAwaitCatchUp)
+		advise("Fix that error. Datanodes must be able to list and delete objects, and to upload objects of 5 MiB").
+		run("The problem ends with the next successful checkpoint, or 5 minutes after the last failure. Wait for that", cmdAwaitCatchUp)
 }
 
 // StoreUnsafe describes a shared store that has failed the test of a starting datanode.
