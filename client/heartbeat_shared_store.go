@@ -61,8 +61,9 @@ type storeTaskKey struct {
 	stream *heartbeatStream
 }
 
-// startStoreTasks starts the tasks of response that don't run yet. A purge may take minutes, so it
-// outlives the stream. A list does not, because it could be outdated for the next metasrv leader.
+// startStoreTasks starts the tasks of response that don't run yet. A purge or a recovery may take
+// minutes, so it outlives the stream. A list does not, because it could be outdated for the next
+// metasrv leader.
 func (s *heartbeatStream) startStoreTasks(response *metasrvpb.HeartbeatResponse) {
 	running := &s.task.storeTasks
 	running.mu.Lock()
@@ -72,7 +73,7 @@ func (s *heartbeatStream) startStoreTasks(response *metasrvpb.HeartbeatResponse)
 	}
 	for _, task := range response.GetStoreTasks() {
 		ctx, key := s.runCtx, storeTaskKey{task: task.String()}
-		if task.GetPurgeTable() == nil {
+		if task.GetPurgeTable() == nil && task.GetRecoverRegion() == nil {
 			ctx, key.stream = s.stream.Context(), s
 		}
 		if running.askedBy[key] == nil {

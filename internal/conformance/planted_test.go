@@ -72,7 +72,7 @@ var sharedFaults = map[string]fault{
 	"collects later manifests": {
 		Fence, "late-delete", objectLog + "checkpoint.go", "(manifestFolder, o.Key); ok && position < durable", "(manifestFolder, o.Key); ok && position != durable",
 	},
-	"trusts a freed number": {Fence, "late-opener", objectLog + "open.go", " && latest < f.firstFence", ""},
+	"trusts a freed number": {Fence, "late-opener", objectLog + "open.go", " && latest <= l.end && latest < f.firstFence", ""},
 	"ignores broken connections": {
 		Durability, "lost-put", "shared/s3/s3.go", "case status == http.StatusPreconditionFailed:", "case status == 0:\nreturn nil\ncase status == http.StatusPreconditionFailed:",
 	},

@@ -86,7 +86,7 @@ func ProcedureStalled(id uint64, stalledFor time.Duration) Problem {
 func RegionCannotMove(id uint64, cause string) Problem {
 	return rowOf("stalled_procedure").problem("procedure %d can't move a region: %s", id, cause).
 		about(procedureSubject(id)).
-		advise("Keep its owner running, because the store may lack its rows").
+		advise("Keep its owner running. If an object is missing or damaged, only the owner has all rows").
 		inspect("When metasrv tries again", fmt.Sprintf("metactl procedure get %d", id))
 }
 

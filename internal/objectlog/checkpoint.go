@@ -147,7 +147,7 @@ func (l *Log) Collect(ctx context.Context) error {
 		if position, ok := l.positionIn(partFolder, o.Key); ok && position < durable {
 			others = append(others, o.Key)
 		}
-		if position, ok := l.positionIn(tailFolder, o.Key); ok && position < durable {
+		if position, ok := l.positionIn(spillFolder, o.Key); ok && position < durable {
 			others = append(others, o.Key)
 		}
 		if position, ok := l.positionIn(logFolder, o.Key); ok && position <= durable && o.Size != fenceBytes {

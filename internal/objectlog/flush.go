@@ -1,6 +1,9 @@
 package objectlog
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 // maxUnflushedBytes limits what a region has only in a node log. A larger amount is worth a request
 // of its own.
@@ -20,10 +23,10 @@ type link struct {
 // can include the writes that have arrived meanwhile.
 func (l *Log) AwaitSegment(ctx context.Context) (done func()) {
 	l.mu.Lock()
-	linked := l.link != nil
+	linked := l.link
 	l.mu.Unlock()
-	if linked {
-		l.endReservation = l.node.writer.reserve(ctx)
+	if linked != nil {
+		l.endReservation = l.node.writer.reserve(ctx, linked)
 	}
 	return l.endReservation
 }
@@ -31,13 +34,21 @@ func (l *Log) AwaitSegment(ctx context.Context) (done func()) {
 // appendBatched adds a batch to the linked node log. If that fails, a flush stores the batch, and
 // voids its record.
 func (l *Log) appendBatched(ctx context.Context, batch []byte) error {
+	l.quiet = l.quiet && time.Since(l.appendedAt[0]) > l.node.cfg.MaxAge
+	l.appendedAt = [2]time.Time{l.appendedAt[1], time.Now()}
 	var joined *segment
 	if l.link != nil && l.unflushedBytes+int64(len(batch)) <= maxUnflushedBytes {
-		joined = l.node.writer.add(l.link, record{recordKey{l.node.relative(l.prefix), l.end}, batch})
+		joined = l.node.writer.add(l.link, record{recordKey{l.node.relative(l.prefix), l.end}, uint64(len(l.unflushed)), batch})
+		l.mu.Lock()
+		l.lastSegment = joined
+		l.mu.Unlock()
 	}
 	l.endReservation()
 	if joined == nil || joined.await(ctx) != nil {
-		return l.flush(ctx, append(l.unflushed, batch), true)
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		return l.flush(ctx, append(l.unflushed, batch), !l.quiet)
 	}
 	l.unflushed = append(l.unflushed, batch)
 	l.mu.Lock()
@@ -57,8 +68,8 @@ func (l *Log) Unlink(ctx context.Context) error {
 	})
 }
 
-// leave flushes the log if it links to a node log that has ended. A region that was idle gets no
-// new link.
+// leave flushes the log if it links to a node log that has ended. A region gets a new link only if
+// the last one has saved a request.
 func (l *Log) leave(ctx context.Context, ended *nodeLog) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -67,17 +78,21 @@ func (l *Log) leave(ctx context.Context, ended *nodeLog) {
 		if l.link != ended || l.lifetime.Err() != nil || l.checkLease != nil && l.checkLease() != nil {
 			return nil
 		}
-		return l.flush(ctx, l.unflushed, len(l.unflushed) > 0)
+		l.quiet = len(l.unflushed) < 2
+		return l.flush(ctx, l.unflushed, !l.quiet)
 	})
 }
 
 // flush stores batches as the next object of the region's own log, which replaces the previous
-// link. With relink, the object links to the current node log. The caller holds l.appending.
+// link. With relink, the object links to the current node log, if there is one. The caller holds
+// l.appending.
 func (l *Log) flush(ctx context.Context, batches [][]byte, relink bool) error {
 	content := flush{batches: batches}
 	var next *nodeLog
 	if relink && l.node.isBatching() {
-		next = l.node.writer.hold(l) // first, because even a failed flush may take effect
+		next = l.node.writer.hold(ctx, l, l.end+1) // first, because even a failed flush may take effect
+	}
+	if next != nil {
 		content.nodeLog = next.self.id
 	}
 	if err := l.appendObject(ctx, object{author: l.self, payload: content.encode(), isFlush: true}); err != nil {

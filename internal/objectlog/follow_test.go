@@ -107,3 +107,16 @@ func TestNobodyOpensALogDuringItsSalvage(t *testing.T) {
 		return nil
 	}))
 }
+
+func TestCatchUpNoticesThatItIsBehind(t *testing.T) {
+	store := &storetest.Memory{}
+	l := filledLog(t, store)
+	st := &state{}
+	follower := Follow(testConfig(store), st.replay())
+	must(t, follower.CatchUp(t.Context()), l.Append(t.Context(), []byte("d")))
+	snapshot, err := l.Snapshot((&state{[]string{"all"}}).write)
+	must(t, err, l.Checkpoint(t.Context(), snapshot), l.Collect(t.Context()), follower.CatchUp(t.Context()))
+	if !slices.Equal(st.batches, []string{"all"}) {
+		t.Errorf("the follower has caught up with %v", st.batches)
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"golang.org/x/sync/semaphore"
 
@@ -50,8 +51,8 @@ type Config struct {
 	CheckLease func() error
 }
 
-// Log is an opening of a log. Checkpoint, Collect, CheckpointDue, Bytes and Close may run at any
-// time. Calls of the other methods must not overlap.
+// Log is an opening of a log. Checkpoint, Collect, CheckpointDue, Bytes, AwaitLastRecord and Close
+// may run at any time. Calls of the other methods must not overlap.
 type Log struct {
 	objects
 	minLogBytes int64
@@ -72,10 +73,16 @@ type Log struct {
 	failure error
 	// unflushed has the batches that are only in a node log.
 	unflushed [][]byte
+	// quiet is true while batches are too rare to pay for a link. appendedAt has the times of the
+	// last two.
+	quiet      bool
+	appendedAt [2]time.Time
 
 	mu sync.Mutex
 	// link is the node log to which the last object links, or nil. Changes also need appending.
 	link *nodeLog
+	// lastSegment has got the last record, or is nil.
+	lastSegment *segment
 	// end is the number of the last log object that is known to be stored.
 	end uint64
 	// The last snapshot has snapshotBytes. The log objects after it have logBytes.
@@ -96,6 +103,17 @@ func newLog(cfg Config, epoch uint64) *Log {
 
 // Close ends the flushes in the background. It stores nothing: see Unlink.
 func (l *Log) Close() { l.cancel() }
+
+// AwaitLastRecord waits until no record of a cancelled Append is on its way to the store, or until
+// ctx is done. A purge would miss such a record.
+func (l *Log) AwaitLastRecord(ctx context.Context) {
+	l.mu.Lock()
+	last := l.lastSegment
+	l.mu.Unlock()
+	if last != nil {
+		_ = last.await(ctx) // any outcome ends the wait
+	}
+}
 
 // Append stores a batch, which must not be empty, and may keep it. If it returns nil, every later
 // opening has the batch. After an error the batch may still take effect, and all later calls fail.

@@ -151,7 +151,7 @@ func TestNodeLogFormatIsStable(t *testing.T) {
 		want string
 	}{
 		{flushed.encode(logName(4)), "02000000000000000200000000000000030000000000000005016102626339c216c2"},
-		{record{recordKey{"2/3/", 300}, []byte("a")}.appendTo(nil), "04322f332fac020161"},
+		{record{recordKey{"2/3/", 300}, 7, []byte("a")}.appendTo(nil), "04322f332fac02070161"},
 	} {
 		if got := hex.EncodeToString(test.got); got != test.want {
 			t.Errorf("got %s, want %s", got, test.want)
@@ -161,7 +161,7 @@ func TestNodeLogFormatIsStable(t *testing.T) {
 
 func FuzzDecodePayloads(f *testing.F) {
 	f.Add(flush{nodeLog: 5, batches: [][]byte{[]byte("a")}}.encode())
-	f.Add(record{recordKey{"2/3/", 300}, []byte("a")}.appendTo(nil))
+	f.Add(record{recordKey{"2/3/", 300}, 7, []byte("a")}.appendTo(nil))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if _, err := decodeFlush(data); err != nil && !errors.Is(err, ErrDamaged) {
 			t.Errorf("as a flush: %v", err)

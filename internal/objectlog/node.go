@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/metasrv/metasrv/client/datanode/shared"
 )
 
@@ -17,6 +19,8 @@ const (
 	nodeLogFolder = "nodes/"
 	// retiredName marks a node log whose segments may be deleted.
 	retiredName = "retired"
+	// headerNumber is the number of a segment that only shows that its node log exists.
+	headerNumber = 0
 
 	defaultMinSegments = 500
 	defaultMaxAge      = 10 * time.Minute
@@ -29,6 +33,11 @@ type NodeConfig struct {
 	// Root returns the beginning of all keys of the cluster, which ends with a slash. It returns ""
 	// until that is known.
 	Root func() string
+	// IsPurged reports whether the table of a region is being purged, or was purged. The region's
+	// prefix lacks the root.
+	IsPurged func(ctx context.Context, region string) (bool, error)
+	// ReportBatching gets the error that keeps the process from batching, and nil when that works.
+	ReportBatching func(error)
 	// Interval is the shortest time between two segments. With 0, the process writes no node log,
 	// and each region stores its batches by itself.
 	Interval time.Duration
@@ -56,7 +65,8 @@ func NewNode(cfg NodeConfig) *Node {
 	cfg.MinSegments = cmp.Or(cfg.MinSegments, defaultMinSegments)
 	cfg.MaxAge = cmp.Or(cfg.MaxAge, defaultMaxAge)
 	n := &Node{cfg: cfg}
-	n.writer = writer{node: n, wake: make(chan struct{}, 1), next: newSegment()}
+	n.writer = writer{node: n, wake: make(chan struct{}, 1), next: newSegment(), begun: make(chan struct{})}
+	n.scanned = scanCache{reading: semaphore.NewWeighted(1), logs: map[uint64]*scannedLog{}}
 	return n
 }
 
@@ -77,6 +87,9 @@ func (n *Node) isBatching() bool { return n != nil && n.cfg.Interval > 0 }
 func (n *Node) objectsOf(id uint64) objects {
 	return objects{n.cfg.Store, fmt.Sprintf("%s%s%016x/", n.cfg.Root(), nodeLogFolder, id)}
 }
+
+// region returns the objects of a region, whose prefix lacks the root.
+func (n *Node) region(relative string) objects { return objects{n.cfg.Store, n.cfg.Root() + relative} }
 
 // relative returns a prefix without the root.
 func (n *Node) relative(prefix string) string { return strings.TrimPrefix(prefix, n.cfg.Root()) }

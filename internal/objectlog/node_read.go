@@ -1,6 +1,7 @@
 package objectlog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,12 +22,62 @@ const (
 
 // content is what a sealed node log has.
 type content struct {
-	// batches has an entry for each link with records. It lacks the batches after a damage.
-	batches map[recordKey][][]byte
-	// damage is the error of the first missing or damaged segment.
-	damage error
-	// retired means that batches is empty, and that the regions have tails.
+	links map[recordKey]*linkContent
+	// damage is the error of the first missing or damaged segment. lastDamaged is the number of the
+	// last one.
+	damage      error
+	lastDamaged int
+	// headless means that the header is missing, so any number of last segments may be missing too.
+	headless bool
+	// retired means that the batches of links are in the regions' spills.
 	retired bool
+}
+
+// linkContent has the records of one link.
+type linkContent struct {
+	// batches ends before the first missing record. hasGap is true if later records follow.
+	batches [][]byte
+	hasGap  bool
+	// lastSegment has the last record.
+	lastSegment int
+}
+
+func newContent(segments []readSegment) *content {
+	c := &content{links: map[recordKey]*linkContent{}, headless: errors.Is(segments[headerNumber].damage, shared.ErrNotFound)}
+	for number, segment := range segments {
+		if segment.damage != nil && (number != headerNumber || c.headless) {
+			c.damage = cmp.Or(c.damage, segment.damage)
+			c.lastDamaged = number
+		}
+		if number == headerNumber {
+			continue
+		}
+		for _, r := range segment.records {
+			if c.links[r.recordKey] == nil {
+				c.links[r.recordKey] = &linkContent{}
+			}
+			link := c.links[r.recordKey]
+			link.hasGap = link.hasGap || r.index != uint64(len(link.batches))
+			link.lastSegment = number
+			if !link.hasGap {
+				link.batches = append(link.batches, r.batch)
+			}
+		}
+	}
+	return c
+}
+
+// batchesOf returns the batches of a link. It also returns ErrDamaged unless the link's records
+// show that no damaged segment had another one.
+func (c *content) batchesOf(key recordKey) ([][]byte, error) {
+	switch link := c.links[key]; {
+	case link == nil:
+		return nil, c.damage
+	case link.hasGap || link.lastSegment < c.lastDamaged || c.headless:
+		return link.batches, cmp.Or(c.damage, errMalformed)
+	default:
+		return link.batches, nil
+	}
 }
 
 // sharedContent lets concurrent openings wait for one read.
@@ -42,16 +93,15 @@ func (n *Node) linkedBatches(ctx context.Context, region objects, to link) ([][]
 	if err != nil {
 		return nil, err
 	}
-	if !c.retired {
-		return c.batches[recordKey{n.relative(region.prefix), to.position}], c.damage
+	key := recordKey{n.relative(region.prefix), to.position}
+	if !c.retired || c.links[key] == nil {
+		return c.batchesOf(key)
 	}
-	tail, err := region.read(ctx, tailName(to.position))
-	if errors.Is(err, shared.ErrNotFound) {
-		return nil, c.damage
-	} else if err != nil {
+	spill, err := region.readListed(ctx, spillName(to.position))
+	if err != nil {
 		return nil, err
 	}
-	saved, err := decodeFlush(tail.payload)
+	saved, err := decodeFlush(spill.payload)
 	return saved.batches, err
 }
 
@@ -77,7 +127,7 @@ func (s objects) sealAndRead(ctx context.Context) (*content, error) {
 	if err != nil {
 		return nil, fmt.Errorf("seal %s: %w", s.prefix, err)
 	}
-	segments, err := s.readSegments(ctx, 1, last)
+	segments, err := s.readSegments(ctx, headerNumber, last)
 	if err != nil {
 		return nil, err
 	}
@@ -85,23 +135,11 @@ func (s objects) sealAndRead(ctx context.Context) (*content, error) {
 	if retired, err := s.readRetired(ctx); retired != nil || err != nil {
 		return retired, err
 	}
-	c := &content{batches: map[recordKey][][]byte{}}
-	for _, segment := range segments {
-		if c.damage == nil {
-			c.damage = segment.damage
-		}
-		for _, r := range segment.records {
-			batches := c.batches[r.recordKey]
-			if c.damage == nil {
-				batches = append(batches, r.batch)
-			}
-			c.batches[r.recordKey] = batches
-		}
-	}
-	return c, nil
+	return newContent(segments), nil
 }
 
-// readRetired returns nil unless the node log is retired.
+// readRetired returns nil unless the node log is retired. The mark has a record for each link with
+// a spill. A record without a region describes a damage.
 func (s objects) readRetired(ctx context.Context) (*content, error) {
 	mark, err := s.read(ctx, retiredName)
 	if errors.Is(err, shared.ErrNotFound) {
@@ -109,11 +147,15 @@ func (s objects) readRetired(ctx context.Context) (*content, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	c := &content{retired: true}
-	if len(mark.payload) > 0 {
-		c.damage = fmt.Errorf("%w: %s was retired with this damage: %s", ErrDamaged, s.prefix, mark.payload)
+	records, err := decodeSegment(mark.payload)
+	c := &content{links: map[recordKey]*linkContent{}, retired: true}
+	for _, r := range records {
+		c.links[r.recordKey] = &linkContent{}
+		if r.region == "" {
+			c.damage = fmt.Errorf("%w: %s was retired with this damage: %s", ErrDamaged, s.prefix, r.batch)
+		}
 	}
-	return c, nil
+	return c, err
 }
 
 // seal makes sure that a fence follows the last segment, and returns the number of that segment.

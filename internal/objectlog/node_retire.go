@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -50,7 +48,7 @@ func (n *Node) sweepRegularly(ctx context.Context) {
 		logs, err := n.listNodeLogs(ctx)
 		for id := range logs { // in random order, so that several nodes share the work
 			if _, isOld := seen[id]; isOld {
-				err = errors.Join(err, n.retire(ctx, id, ""))
+				err = errors.Join(err, n.retire(ctx, id, false))
 			}
 		}
 		if err != nil && ctx.Err() == nil {
@@ -60,139 +58,94 @@ func (n *Node) sweepRegularly(ctx context.Context) {
 	}
 }
 
-// Purge removes the batches of the logs whose prefixes begin with prefix from all node logs. These
-// logs must have no writer. The caller then deletes the objects below prefix.
-func (n *Node) Purge(ctx context.Context, prefix string) error {
-	logs, err := n.listNodeLogs(ctx)
-	if err != nil {
+// retire deletes the segments of any node log. Each region that still needs its batches gets them
+// as a spill. A node log with a gap stays, so that an operator can put the objects back. With
+// force, it stays only for a region that is known to need them.
+func (n *Node) retire(ctx context.Context, id uint64, force bool) error {
+	log := n.objectsOf(id)
+	c, err := log.sealAndRead(ctx)
+	switch {
+	case err != nil:
 		return err
-	}
-	purged := n.relative(prefix)
-	n.scanned.keepOnly(logs)
-	for id, segments := range logs {
-		regions, err := n.scanned.regionsIn(ctx, n.objectsOf(id), id, segments)
-		if err == nil && slices.ContainsFunc(regions, func(region string) bool { return strings.HasPrefix(region, purged) }) {
-			err = n.retire(ctx, id, purged)
+	case c.damage != nil && !c.retired && !c.headless && !force:
+		return fmt.Errorf("delete %s when all regions are open: %w", log.prefix, c.damage)
+	case !c.retired:
+		mark, err := n.spillAll(ctx, c)
+		if err == nil && !c.headless { // without a header, each reader finds the damage anyway
+			err = log.ensure(ctx, retiredName, object{author: newAuthor(0), payload: mark})
 		}
 		if err != nil {
 			return err
 		}
 	}
-	return nil
+	return log.deleteIf(ctx, logFolder, func(o shared.Object) bool { return o.Size != fenceBytes })
 }
 
-// retire deletes the segments of any node log. Each region that still needs its batches gets them
-// as a tail, unless its prefix begins with purged.
-func (n *Node) retire(ctx context.Context, id uint64, purged string) error {
-	log := n.objectsOf(id)
-	c, err := log.sealAndRead(ctx)
-	if err != nil {
-		return err
-	}
-	saves, saving := errgroup.WithContext(ctx)
-	saves.SetLimit(regionWindow)
-	for key, batches := range c.batches {
-		if purged == "" || !strings.HasPrefix(key.region, purged) {
-			region := objects{n.cfg.Store, n.cfg.Root() + key.region}
-			saves.Go(func() error { return region.saveTail(saving, key.position, batches, c.damage) })
-		}
-	}
-	if err := saves.Wait(); err != nil {
-		return err
-	}
-	mark := object{author: newAuthor(0)}
+// spillAll stores the spills that regions need, and returns the payload of the mark.
+func (n *Node) spillAll(ctx context.Context, c *content) (mark []byte, _ error) {
 	if c.damage != nil {
-		mark.payload = []byte(c.damage.Error())
+		mark = record{batch: []byte(c.damage.Error())}.appendTo(nil)
 	}
-	if err := log.ensure(ctx, retiredName, mark); err != nil {
-		return err
+	var mu sync.Mutex
+	spills, spilling := errgroup.WithContext(ctx)
+	spills.SetLimit(regionWindow)
+	for key := range c.links {
+		spills.Go(func() error {
+			if needed, err := n.isNeeded(spilling, key); !needed || err != nil {
+				return err
+			}
+			mu.Lock()
+			mark = record{recordKey: key}.appendTo(mark)
+			mu.Unlock()
+			return n.spill(spilling, key, c)
+		})
 	}
-	return log.deleteSegments(ctx)
+	err := spills.Wait()
+	return mark, err
 }
 
-// saveTail stores the batches of the link at position, if the region still needs them. It then
-// refuses a damaged node log, so that an operator can put the objects back.
-func (s objects) saveTail(ctx context.Context, position uint64, batches [][]byte, damage error) error {
-	if needed, err := s.endsWith(ctx, position); !needed {
+func (n *Node) spill(ctx context.Context, key recordKey, c *content) error {
+	region, name := n.region(key.region), spillName(key.position)
+	batches, err := c.batchesOf(key)
+	if err != nil {
+		return fmt.Errorf("the region %s needs a node log: %w", region.prefix, err)
+	}
+	if err := region.ensure(ctx, name, object{author: newAuthor(0), payload: flush{batches: batches}.encode()}); err != nil {
 		return err
 	}
-	if damage != nil {
-		return fmt.Errorf("the region %s needs a node log: %w", s.prefix, damage)
-	}
-	name := tailName(position)
-	if err := s.ensure(ctx, name, object{author: newAuthor(0), payload: flush{batches: batches}.encode()}); err != nil {
+	if purged, err := n.cfg.IsPurged(ctx, key.region); !purged {
 		return err
 	}
-	if needed, err := s.endsWith(ctx, position); needed || err != nil {
-		return err
-	}
-	return s.store.Delete(ctx, []string{s.prefix + name}) // a purge may have missed it
+	return region.store.Delete(ctx, []string{region.prefix + name}) // the purge may have missed it
 }
 
-// endsWith reports whether a log has the object at position, and only fences after it.
-func (s objects) endsWith(ctx context.Context, position uint64) (bool, error) {
-	listed, err := shared.ListAll(ctx, s.store, s.prefix+logFolder, s.prefix+logName(position-1))
-	listed = slices.DeleteFunc(listed, func(o shared.Object) bool {
-		_, ok := s.positionIn(logFolder, o.Key)
-		return !ok || o.Size == fenceBytes
-	})
-	return len(listed) == 1 && listed[0].Key == s.prefix+logName(position), err
+// isNeeded returns false if a later object has replaced a link, or if its table is purged. Missing
+// objects prove nothing, because an operator may put them back.
+func (n *Node) isNeeded(ctx context.Context, key recordKey) (bool, error) {
+	region := n.region(key.region)
+	later, err := region.list(ctx, logFolder, logName(key.position))
+	if err != nil || later.maxBytes > fenceBytes {
+		return false, err
+	}
+	checkpoints, err := region.list(ctx, manifestFolder, manifestName(key.position))
+	if err != nil || checkpoints.found {
+		return false, err
+	}
+	purged, err := n.cfg.IsPurged(ctx, key.region)
+	return !purged, err
 }
 
-// deleteSegments deletes the segments of a node log, and keeps its fences.
-func (s objects) deleteSegments(ctx context.Context) error {
-	listed, err := shared.ListAll(ctx, s.store, s.prefix+logFolder, "")
+// deleteIf deletes the objects in a folder that match.
+func (s objects) deleteIf(ctx context.Context, folder string, matches func(shared.Object) bool) error {
+	listed, err := shared.ListAll(ctx, s.store, s.prefix+folder, "")
 	if err != nil {
 		return err
 	}
 	var keys []string
 	for _, o := range listed {
-		if o.Size != fenceBytes {
+		if matches(o) {
 			keys = append(keys, o.Key)
 		}
 	}
 	return s.store.Delete(ctx, keys)
-}
-
-// scanCache remembers which regions each node log has, so that many purges read a segment once.
-type scanCache struct {
-	mu   sync.Mutex
-	logs map[uint64]*scannedLog
-}
-
-type scannedLog struct {
-	last    uint64
-	regions map[string]bool
-}
-
-func (c *scanCache) keepOnly(logs map[uint64]segmentRange) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	maps.DeleteFunc(c.logs, func(id uint64, _ *scannedLog) bool { return logs[id].last == 0 })
-}
-
-// regionsIn returns the regions with records in a node log. It doesn't disturb the writer.
-func (c *scanCache) regionsIn(ctx context.Context, log objects, id uint64, listed segmentRange) ([]string, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.logs == nil {
-		c.logs = map[uint64]*scannedLog{}
-	}
-	if c.logs[id] == nil {
-		c.logs[id] = &scannedLog{regions: map[string]bool{}}
-	}
-	scanned := c.logs[id]
-	if scanned.last < listed.last {
-		segments, err := log.readSegments(ctx, max(listed.first, scanned.last+1), listed.last)
-		if err != nil {
-			return nil, err
-		}
-		for _, segment := range segments {
-			for _, r := range segment.records {
-				scanned.regions[r.region] = true
-			}
-		}
-		scanned.last = listed.last
-	}
-	return slices.Collect(maps.Keys(scanned.regions)), nil
 }

@@ -81,6 +81,21 @@ func (p *process) write(prefix string, batches ...string) *Log {
 	return l
 }
 
+// purge removes a table, as a datanode does.
+func (p *process) purge(table string) error {
+	ctx := p.t.Context()
+	must(p.t, p.store.Create(ctx, tombstoneOf(p.relative(table)), []byte("purged")))
+	if err := p.Purge(ctx, table); err != nil {
+		return err
+	}
+	return objects{p.store, table}.deleteIf(ctx, "", func(shared.Object) bool { return true })
+}
+
+// intercept sends the calls for node logs through f.
+func (p *process) intercept(f storetest.Interceptor) {
+	p.cfg.Store = shared.WithRetries(storetest.Intercept(p.store, f))
+}
+
 func (p *process) wantOpening(prefix string, epoch uint64, want ...string) {
 	p.t.Helper()
 	st := &state{}
@@ -125,7 +140,7 @@ func TestRequestsOfANodeHardlyGrowWithItsRegions(t *testing.T) {
 		if rate := float64(p.paid.Load()) / time.Since(began).Seconds(); rate > 12.5 {
 			t.Errorf("%.1f requests a second", rate)
 		}
-		if segments := len(store.Keys(nodeLogsKey)); segments > segmentsPerRegion*regions {
+		if segments := len(store.Keys(nodeLogsKey)); segments > segmentsPerRegion*regions+1 {
 			t.Errorf("the store has %d segments", segments)
 		}
 	})
@@ -138,7 +153,7 @@ func TestNodeLogEndsAtItsSize(t *testing.T) {
 			p.write(fmt.Sprintf("1/2/%d/", i), "first", large)
 		}
 		time.Sleep(time.Second)
-		if left := store.Keys(nodeLogsKey); len(left) > 0 {
+		if left := store.Keys(nodeLogsKey); len(left) > 1 {
 			t.Errorf("%d segments are left", len(left))
 		}
 	})
@@ -165,7 +180,7 @@ func TestFirstBatchedWriteFollowsAnObjectThatTheReleaseRefuses(t *testing.T) {
 		p.write(testPrefix, "a")
 		data, err := store.Get(t.Context(), testPrefix+logName(2))
 		must(t, err)
-		if data[0] == 1 || len(store.Keys(nodeLogsKey)) > 0 {
+		if data[0] == 1 || len(store.Keys(nodeLogsKey)) > 1 {
 			t.Errorf("the link has format %d, and the store has %v", data[0], store.Keys(""))
 		}
 	})
@@ -182,7 +197,7 @@ func TestRegionsOfAFailedProcessShareOneRead(t *testing.T) {
 			other.wantOpening(fmt.Sprintf("1/2/%d/", i), 2, "a", "b", "c")
 		}
 		const manifestFenceAndLink, segments = 3, 2
-		if gets := other.gets.Load(); gets > regions*(manifestFenceAndLink+segments)+1 {
+		if gets := other.gets.Load(); gets > regions*(manifestFenceAndLink+segments)+2 {
 			t.Errorf("%d reads", gets)
 		}
 	})
@@ -191,8 +206,7 @@ func TestRegionsOfAFailedProcessShareOneRead(t *testing.T) {
 func TestDistantOpenerSealsABusyNodeLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := &storetest.Memory{}
-		p := startProcess(t, store, time.Millisecond, 5*time.Millisecond)
-		p.cfg.MinSegments = 100_000
+		p := startProcess(t, store, 10*time.Millisecond, 15*time.Millisecond)
 		p.write(testPrefix, "a", "b")
 		busy := p.write("1/2/4/")
 		var stop atomic.Bool
@@ -216,7 +230,7 @@ func TestSweepDeletesTheNodeLogOfAFailedProcess(t *testing.T) {
 		p.write(testPrefix, "first", "second")
 		p.kill()
 		time.Sleep(4 * defaultMaxAge)
-		if keys := keysWith(t, store, "second"); !slices.Equal(keys, []string{testPrefix + tailName(2)}) {
+		if keys := keysWith(t, store, "second"); !slices.Equal(keys, []string{testPrefix + spillName(2)}) {
 			t.Errorf("the batch is in %v", keys)
 		}
 		other.wantOpening(testPrefix, 2, "first", "second")
@@ -231,7 +245,7 @@ func TestPurgeRemovesOnlyTheBatchesOfItsTable(t *testing.T) {
 			if killed {
 				p.kill()
 			}
-			must(t, other.Purge(t.Context(), "1/2/"))
+			must(t, other.purge("1/2/"))
 			if keys := keysWith(t, store, "secret"); len(keys) > 0 {
 				t.Errorf("killed: %t: the batch is in %v", killed, keys)
 			}
@@ -248,58 +262,101 @@ func TestPurgeRemovesOnlyTheBatchesOfItsTable(t *testing.T) {
 func TestPurgesReadEachSegmentOnceAndSealNoOtherNodeLog(t *testing.T) {
 	simulateNodes(t, func(t *testing.T, store *storetest.Memory, p, other *process) {
 		p.write(testPrefix, "a", "b", "c")
-		before := store.Keys("")
-		must(t, other.Purge(t.Context(), "1/5/"), other.Purge(t.Context(), "1/6/"))
-		if gets := other.gets.Load(); gets != 2 || !slices.Equal(store.Keys(""), before) {
+		before := store.Keys("1/")
+		must(t, other.purge("1/5/"), other.purge("1/6/"))
+		if gets := other.gets.Load(); gets != 3 || !slices.Equal(store.Keys("1/"), before) {
 			t.Errorf("%d reads, and the store has %v", gets, store.Keys(""))
 		}
 	})
 }
 
-// loseSegment fills a node log, kills its process, and deletes the segment with "c".
-func loseSegment(t *testing.T, store *storetest.Memory, p *process) (putBack func()) {
-	p.write(testPrefix, "a", "b", "c", "d")
-	p.kill()
-	key := store.Keys(nodeLogsKey)[1]
-	data, err := store.Get(t.Context(), key)
-	must(t, err, store.Delete(t.Context(), []string{key}))
-	return func() { must(t, store.Create(t.Context(), key, data)) }
+func TestWritesGoOnWhileOnlyNodeLogsFail(t *testing.T) {
+	for name, fault := range map[string]func(context.Context) error{
+		"refused": func(context.Context) error { return errors.New("access denied") },
+		"hanging": func(ctx context.Context) error {
+			<-ctx.Done()
+			return ctx.Err()
+		},
+	} {
+		simulateNodes(t, func(t *testing.T, store *storetest.Memory, p, other *process) {
+			var broken, reported atomic.Bool
+			p.cfg.ReportBatching = func(err error) { reported.Store(err != nil) }
+			p.intercept(func(ctx context.Context, call storetest.Call) error {
+				if broken.Load() && call.Op == storetest.Create {
+					return fault(ctx)
+				}
+				return call.Do()
+			})
+			l := p.write(testPrefix, "a", "a")
+			broken.Store(true)
+			var waited time.Duration
+			for range 100 {
+				began := time.Now()
+				must(t, l.Append(t.Context(), []byte("a")))
+				waited += time.Since(began)
+				time.Sleep(3 * time.Second)
+			}
+			if waited > 2*segmentTimeout || !reported.Load() {
+				t.Errorf("%s: the writes took %s, and the failure was reported: %t", name, waited, reported.Load())
+			}
+			broken.Store(false)
+			time.Sleep(2 * failurePause)
+			must(t, l.Append(t.Context(), []byte("a")), l.Append(t.Context(), []byte("a")))
+			if reported.Load() || len(store.Keys(nodeLogsKey)) != 2 {
+				t.Errorf("%s: batching has not resumed: %v", name, store.Keys(nodeLogsKey))
+			}
+			other.wantOpening(testPrefix, 2, slices.Repeat([]string{"a"}, 104)...)
+		})
+	}
 }
 
-func TestLostSegmentFailsTheOpeningUntilItIsBack(t *testing.T) {
-	simulateNodes(t, func(t *testing.T, store *storetest.Memory, p, other *process) {
-		putBack := loseSegment(t, store, p)
-		if _, err := Open(t.Context(), other.config(testPrefix), 2, new(state).replay()); !errors.Is(err, ErrDamaged) {
-			t.Errorf("got %v", err)
+func TestRareWritesNeedOneRequestEach(t *testing.T) {
+	simulateNodes(t, func(t *testing.T, _ *storetest.Memory, p, _ *process) {
+		l := p.write(testPrefix, "a")
+		time.Sleep(2 * defaultMaxAge)
+		p.paid.Store(0)
+		const writes, sweeps = 10, 10
+		for range writes {
+			must(t, l.Append(t.Context(), []byte("a")))
+			time.Sleep(defaultMaxAge * 3 / 2)
 		}
-		time.Sleep(4 * defaultMaxAge) // sweeps must keep the other segments
-		putBack()
-		other.wantOpening(testPrefix, 3, "a", "b", "c", "d")
+		if requests := p.paid.Load(); requests > writes+sweeps {
+			t.Errorf("%d requests", requests)
+		}
 	})
 }
 
-func TestSalvageKeepsTheBatchesBeforeALostSegment(t *testing.T) {
+func TestPurgesLeaveNothingOfARunningProcess(t *testing.T) {
 	simulateNodes(t, func(t *testing.T, store *storetest.Memory, p, other *process) {
-		loseSegment(t, store, p)
-		st := &state{}
-		damage, err := Examine(t.Context(), other.config(testPrefix), st.replay())
-		must(t, err)
-		must(t, damage.Overwrite(t.Context(), 1, st.write))
-		other.wantOpening(testPrefix, 2, "a", "b")
+		for i := range 20 {
+			table := fmt.Sprintf("1/%d/", i+2)
+			p.write(table+"0/", "a", "b", "c").Close()
+			must(t, other.purge(table))
+		}
+		time.Sleep(2 * defaultMaxAge)
+		if left := store.Keys(nodeLogsKey); len(left) > 0 {
+			t.Errorf("%v are left", left)
+		}
 	})
 }
 
-func TestAppendGoesOnIfTheStoreRefusesOnlySegments(t *testing.T) {
+func TestPurgeFindsTheRecordOfACancelledAppend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := &storetest.Memory{}
-		p := startProcess(t, store, testInterval, 0)
-		p.cfg.Store = shared.WithRetries(storetest.Intercept(store, func(_ context.Context, call storetest.Call) error {
-			if call.Op == storetest.Create && strings.HasPrefix(call.Key, nodeLogsKey) {
-				return errors.New("entity too large")
-			}
-			return call.Do()
-		}))
-		p.write(testPrefix, "a", "b")
-		startProcess(t, store, 0, 0).wantOpening(testPrefix, 2, "a", "b")
+		l := startProcess(t, store, time.Second, 0).write(testPrefix, "a", "b")
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		if err := l.Append(ctx, []byte("secret")); err == nil {
+			t.Fatal("the append has not waited")
+		}
+		l.Close()
+		l.AwaitLastRecord(t.Context())
+		if len(keysWith(t, store, "secret")) == 0 {
+			t.Error("the record is still on its way")
+		}
+		must(t, startProcess(t, store, 0, 0).purge("1/2/"))
+		if keys := keysWith(t, store, "secret"); len(keys) > 0 {
+			t.Errorf("the batch is in %v", keys)
+		}
 	})
 }

@@ -3,15 +3,16 @@ package objectlog
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"math"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/metasrv/metasrv/client/datanode/shared"
 	"github.com/metasrv/metasrv/internal/sleep"
 )
 
@@ -27,6 +28,10 @@ const (
 	gatherTimeout = 20 * time.Millisecond
 	// regionWindow is the number of regions that are flushed or checked at a time.
 	regionWindow = 32
+	// segmentTimeout ends the attempts to store a segment. The regions then store their batches by
+	// themselves, for failurePause at least.
+	segmentTimeout = 10 * time.Second
+	failurePause   = time.Minute
 	// lastDeletionTimeout limits the deletion of the node log at the end of the process.
 	lastDeletionTimeout = 2 * time.Second
 )
@@ -39,8 +44,9 @@ type nodeLog struct {
 	// self has the id of the node log.
 	self  author
 	began time.Time
-	// holders has the regions whose logs may link to it. writer.mu guards it.
-	holders map[*Log]bool
+	// holders has the regions whose logs may link to it, with the position of their last links.
+	// writer.mu guards it.
+	holders map[*Log]uint64
 	// segments and bytes include a failed attempt. Only writer.run changes them.
 	segments uint64
 	bytes    int
@@ -90,7 +96,12 @@ type writer struct {
 	// current is nil until a region links to it. The records in next belong to it.
 	current *nodeLog
 	next    *segment
-	stopped bool
+	// wanted is true if a region has found no current node log.
+	wanted bool
+	// begun is closed after each attempt to begin a node log. failure is not nil from a failed
+	// attempt or segment until an attempt succeeds.
+	begun   chan struct{}
+	failure error
 }
 
 func (w *writer) signal() {
@@ -100,15 +111,25 @@ func (w *writer) signal() {
 	}
 }
 
-// hold returns the current node log, and keeps it from being deleted until release.
-func (w *writer) hold(l *Log) *nodeLog {
+// hold returns the current node log, and keeps it from being deleted until release. It waits for a
+// new node log unless the last one has failed, so it may return nil.
+func (w *writer) hold(ctx context.Context, l *Log, position uint64) *nodeLog {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.current == nil {
-		id := 1 + rand.Uint64N(math.MaxUint64)
-		w.current = &nodeLog{objects: w.node.objectsOf(id), self: author{id: id}, began: time.Now(), holders: map[*Log]bool{}}
+	if w.current == nil && w.failure == nil {
+		w.wanted = true
+		w.signal()
+		begun := w.begun
+		w.mu.Unlock()
+		select {
+		case <-begun:
+		case <-ctx.Done():
+		}
+		w.mu.Lock()
 	}
-	w.current.holders[l] = true
+	if w.current != nil {
+		w.current.holders[l] = position
+	}
 	return w.current
 }
 
@@ -118,15 +139,19 @@ func (w *writer) release(held *nodeLog, l *Log) {
 	delete(held.holders, l)
 }
 
-func (w *writer) holdersOf(held *nodeLog) []*Log {
+func (w *writer) holdersOf(held *nodeLog) map[*Log]uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return slices.Collect(maps.Keys(held.holders))
+	return maps.Clone(held.holders)
 }
 
-// reserve waits until the next segment is due. That segment then waits for end.
-func (w *writer) reserve(ctx context.Context) (end func()) {
+// reserve waits until the next segment of a node log is due. That segment then waits for end.
+func (w *writer) reserve(ctx context.Context, in *nodeLog) (end func()) {
 	w.mu.Lock()
+	if in != w.current {
+		w.mu.Unlock()
+		return func() {}
+	}
 	s := w.next
 	s.reservations++
 	w.mu.Unlock()
@@ -149,7 +174,7 @@ func (w *writer) reserve(ctx context.Context) (end func()) {
 func (w *writer) add(to *nodeLog, r record) *segment {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if to != w.current || w.stopped || len(w.next.payload) >= maxSegmentBytes {
+	if to != w.current || len(w.next.payload) >= maxSegmentBytes {
 		return nil
 	}
 	w.next.payload = r.appendTo(w.next.payload)
@@ -164,36 +189,82 @@ func (w *writer) demand() (s *segment, bytes, reservations int) {
 	return w.next, len(w.next.payload), w.next.reservations
 }
 
-// run stores a segment in each interval with records, until ctx is done.
+// run writes node logs until ctx is done.
 func (w *writer) run(ctx context.Context) {
-	defer w.stop(ctx)
-	ageChecks := time.NewTicker(w.node.cfg.MaxAge / 10)
-	defer ageChecks.Stop()
-	var earliest time.Time
+	defer w.ending.Wait()
+	defer w.setState(nil, errEnded)
+	for w.awaitWanted(ctx) {
+		id := 1 + rand.Uint64N(math.MaxUint64)
+		log := &nodeLog{objects: w.node.objectsOf(id), self: author{id: id}, began: time.Now(), holders: map[*Log]uint64{}}
+		err := log.put(ctx, headerNumber, record{}.appendTo(nil))
+		if err == nil {
+			w.setState(log, nil)
+			w.node.cfg.ReportBatching(nil)
+			err = w.storeSegments(ctx, log)
+		}
+		if errors.Is(err, ErrFenced) {
+			err = nil // a seal is no fault of the store
+		}
+		w.setState(nil, err)
+		w.ending.Go(func() { w.flushAndDelete(ctx, log) })
+		if err != nil && ctx.Err() == nil {
+			w.node.cfg.Logger.Warn("writes can't be batched, so each region stores its own", "error", err)
+			w.node.cfg.ReportBatching(err)
+			sleep.For(ctx, failurePause)
+		}
+	}
+}
+
+// awaitWanted waits until a node log should begin. After a failure, that is a test of the store.
+func (w *writer) awaitWanted(ctx context.Context) bool {
 	for ctx.Err() == nil {
-		var err error
+		w.mu.Lock()
+		wanted := w.wanted || w.failure != nil
+		w.mu.Unlock()
+		if wanted {
+			return true
+		}
+		select {
+		case <-w.wake:
+		case <-ctx.Done():
+		}
+	}
+	return false
+}
+
+// setState replaces the current node log by another or by nil. The waiting records fail.
+func (w *writer) setState(current *nodeLog, failure error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.current = current
+	w.failure = failure
+	w.wanted = false
+	w.next.finish(errEnded)
+	w.next = newSegment()
+	close(w.begun)
+	w.begun = make(chan struct{})
+}
+
+// storeSegments stores a segment in each interval with records, until the node log should end.
+func (w *writer) storeSegments(ctx context.Context, log *nodeLog) error {
+	expiry := time.After(w.node.cfg.MaxAge)
+	var earliest time.Time
+	for !w.isComplete(log) && ctx.Err() == nil {
 		if _, bytes, reservations := w.demand(); bytes == 0 && reservations == 0 {
 			select {
 			case <-w.wake:
-			case <-ageChecks.C:
+			case <-expiry:
 			case <-ctx.Done():
 			}
 		} else if sleep.For(ctx, time.Until(earliest)) {
 			earliest = time.Now().Add(w.node.cfg.Interval)
 			w.gather()
-			err = w.storeSegment(ctx)
-		}
-		if ctx.Err() != nil {
-			return
-		}
-		if err != nil {
-			w.node.cfg.Logger.Warn("the node log has ended early, so its regions flush their writes", "error", err)
-		}
-		if err != nil || w.isComplete() {
-			ended := w.endCurrent()
-			w.ending.Go(func() { w.flushAndDelete(ctx, ended) })
+			if err := w.storeSegment(ctx, log); err != nil {
+				return err
+			}
 		}
 	}
+	return nil
 }
 
 // gather lets the regions that have reserved the next segment add their records.
@@ -210,81 +281,72 @@ func (w *writer) gather() {
 	}
 }
 
-// storeSegment creates the next object of the current node log, if there are records.
-func (w *writer) storeSegment(ctx context.Context) error {
+// storeSegment creates the next object of a node log, if there are records.
+func (w *writer) storeSegment(ctx context.Context, log *nodeLog) error {
 	w.mu.Lock()
-	s, log := w.next, w.current
+	s := w.next
 	w.next = newSegment()
 	w.mu.Unlock()
 	var err error
 	if len(s.payload) > 0 {
 		log.segments++
 		log.bytes += len(s.payload)
-		err = log.claim(ctx, logName(log.segments), object{author: log.self, payload: s.payload})
+		err = log.put(ctx, log.segments, s.payload)
 	}
+	s.payload = nil // each region keeps its last segment
 	s.finish(err)
 	return err
 }
 
-// isComplete reports whether the current node log should end.
-func (w *writer) isComplete() bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	log, cfg := w.current, &w.node.cfg
-	if log == nil {
-		return false
+func (log *nodeLog) put(ctx context.Context, number uint64, payload []byte) error {
+	ctx, cancel := context.WithTimeout(ctx, segmentTimeout)
+	defer cancel()
+	if err := log.claim(ctx, logName(number), object{author: log.self, payload: payload}); err != nil {
+		return fmt.Errorf("store %s%s: %w", log.prefix, logName(number), err)
 	}
-	length := max(cfg.MinSegments, min(segmentsPerRegion*len(log.holders), maxSegments))
-	return log.segments >= uint64(length) || log.bytes >= maxNodeLogBytes || time.Since(log.began) >= cfg.MaxAge
+	return nil
 }
 
-// endCurrent returns the current node log, which gets no more segments. It may return nil.
-func (w *writer) endCurrent() *nodeLog {
+// isComplete reports whether a node log should end.
+func (w *writer) isComplete(log *nodeLog) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	ended := w.current
-	w.current = nil
-	w.next.finish(errEnded)
-	w.next = newSegment()
-	return ended
+	length := max(w.node.cfg.MinSegments, min(segmentsPerRegion*len(log.holders), maxSegments))
+	return log.segments >= uint64(length) || log.bytes >= maxNodeLogBytes || time.Since(log.began) >= w.node.cfg.MaxAge
 }
 
+// flushAndDelete has the regions leave an ended node log. It leaves that to a sweep if a region
+// still needs it, or if the deletion fails.
 func (w *writer) flushAndDelete(ctx context.Context, ended *nodeLog) {
 	var flushes errgroup.Group
 	flushes.SetLimit(regionWindow)
-	for _, l := range w.holdersOf(ended) {
+	for l := range w.holdersOf(ended) {
 		flushes.Go(func() error {
 			l.leave(ctx, ended)
 			return nil
 		})
 	}
 	_ = flushes.Wait() // a region that has failed stays a holder
-	w.deleteUnlessHeld(ctx, ended)
-}
-
-// deleteUnlessHeld deletes the segments of an ended node log. It leaves the node log to a sweep if
-// a region may still link to it, or if the deletion fails.
-func (w *writer) deleteUnlessHeld(ctx context.Context, ended *nodeLog) {
-	if len(w.holdersOf(ended)) > 0 {
-		return
+	if ctx.Err() != nil {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), lastDeletionTimeout)
+		defer cancel()
 	}
-	if err := ended.deleteSegments(ctx); err != nil && ctx.Err() == nil {
+	for l, position := range w.holdersOf(ended) {
+		if needed, err := w.node.isNeeded(ctx, recordKey{w.node.relative(l.prefix), position}); needed || err != nil {
+			return
+		}
+	}
+	if err := ended.deleteAll(ctx); err != nil && ctx.Err() == nil {
 		w.node.cfg.Logger.Warn("a node log could not be deleted yet", "error", err)
 	}
 }
 
-// stop refuses all further records, and deletes the last node log.
-func (w *writer) stop(ctx context.Context) {
-	w.mu.Lock()
-	w.stopped = true
-	w.mu.Unlock()
-	ended := w.endCurrent()
-	s, _, _ := w.demand()
-	close(s.due)
-	w.ending.Wait()
-	if ended != nil {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastDeletionTimeout)
-		defer cancel()
-		w.deleteUnlessHeld(ctx, ended)
+// deleteAll deletes the header first, so that nobody takes the rest for a node log with a gap. The
+// seals can go too, because the writer has stopped.
+func (log *nodeLog) deleteAll(ctx context.Context) error {
+	if err := log.store.Delete(ctx, []string{log.prefix + logName(headerNumber)}); err != nil {
+		return err
 	}
+	return log.deleteIf(ctx, "", func(shared.Object) bool { return true })
 }

@@ -18,7 +18,7 @@ const (
 	logFolder      = "log/"
 	manifestFolder = "checkpoint/"
 	partFolder     = "part/"
-	tailFolder     = "tail/"
+	spillFolder    = "spill/"
 	// positionDigits makes names sort like their positions.
 	positionDigits = 20
 
@@ -42,7 +42,7 @@ func logName(position uint64) string { return fmt.Sprintf("%s%020d", logFolder, 
 
 func manifestName(position uint64) string { return fmt.Sprintf("%s%020d", manifestFolder, position) }
 
-func tailName(position uint64) string { return fmt.Sprintf("%s%020d", tailFolder, position) }
+func spillName(position uint64) string { return fmt.Sprintf("%s%020d", spillFolder, position) }
 
 func partName(position, id, index uint64) string {
 	return fmt.Sprintf("%s%020d-%016x-%d", partFolder, position, id, index)

@@ -108,12 +108,11 @@ func (f *Follower) readVerified(ctx context.Context, read func(context.Context) 
 			return listErr
 		}
 		// A later checkpoint allows deletions. They explain a missing object, and a fence may have
-		// the number of a deleted batch.
-		if latest == base || err == nil && latest > base && latest < f.firstFence {
+		// the number of a deleted batch. Otherwise the checkpoint has nothing that the state lacks.
+		harmless := err == nil && latest > base && latest <= l.end && latest < f.firstFence
+		if latest == base || harmless {
 			f.firstFence = noFence
-			if latest <= l.end {
-				l.checkpoint = latest
-			}
+			l.checkpoint = latest
 			return err
 		}
 		f.loaded = false
@@ -164,8 +163,10 @@ func (f *Follower) restore(ctx context.Context, position uint64) error {
 	if parts.err != nil && !errors.Is(parts.err, io.EOF) {
 		return parts.err // Restore may have ignored it
 	}
-	l.end, l.checkpoint = position, position
-	l.logBytes, l.logObjects = 0, 0
+	l.end = position
+	l.checkpoint = position
+	l.logBytes = 0
+	l.logObjects = 0
 	l.snapshotBytes = parts.bytes + int64(len(tail))
 	f.firstFence = noFence
 	f.link = link{}
@@ -261,6 +262,11 @@ func (f *Follower) replayLinked(ctx context.Context) ([][]byte, error) {
 // which may have read the node log during its deletion.
 func (f *Follower) adoptLinked(ctx context.Context) error {
 	batches, err := f.replayLinked(ctx)
+	if errors.Is(err, ErrDamaged) {
+		if later, _ := f.log.list(ctx, logFolder, logName(f.log.end)); later.found {
+			return ErrFenced // a later opener has made the missing objects unnecessary
+		}
+	}
 	if err != nil {
 		return err
 	}

@@ -3,15 +3,19 @@ package objectlog
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
 const nodeLogIDBytes = 8
 
-var errMalformed = fmt.Errorf("%w: the payload is malformed", ErrDamaged)
+var (
+	errMalformed = fmt.Errorf("%w: the payload is malformed", ErrDamaged)
+	errBarrier   = fmt.Errorf("%w: a recovery has begun, and is not complete", ErrDamaged)
+)
 
-// flush is the payload of an object in flushFormat, and of a tail.
+// flush is the payload of an object in flushFormat, and of a spill.
 type flush struct {
 	// nodeLog is the id of the node log in which the region's log continues, or 0.
 	nodeLog uint64
@@ -26,10 +30,13 @@ func (f flush) encode() []byte {
 	return data
 }
 
-// barrier returns a payload that decodeFlush refuses.
-func barrier() []byte { return []byte{0} }
+// barrier is the payload of a flush that no replay passes.
+const barrier = "\x00"
 
 func decodeFlush(data []byte) (flush, error) {
+	if string(data) == barrier {
+		return flush{}, errBarrier
+	}
 	if len(data) < nodeLogIDBytes {
 		return flush{}, errMalformed
 	}
@@ -39,7 +46,7 @@ func decodeFlush(data []byte) (flush, error) {
 		if n < 0 {
 			return flush{}, errMalformed
 		}
-		f.batches = append(f.batches, batch[:len(batch):len(batch)])
+		f.batches = append(f.batches, slices.Clip(batch))
 		rest = rest[n:]
 	}
 	return f, nil
@@ -55,34 +62,41 @@ type recordKey struct {
 // record is one batch in a segment.
 type record struct {
 	recordKey
+	// index counts the earlier records of the link.
+	index uint64
 	batch []byte
 }
 
 func (r record) appendTo(segment []byte) []byte {
 	segment = protowire.AppendString(segment, r.region)
 	segment = protowire.AppendVarint(segment, r.position)
+	segment = protowire.AppendVarint(segment, r.index)
 	return protowire.AppendBytes(segment, r.batch)
 }
 
 func decodeSegment(data []byte) ([]record, error) {
 	var records []record
+	malformed := false
+	skip := func(n int) {
+		malformed = malformed || n < 0
+		data = data[max(n, 0):]
+	}
 	for len(data) > 0 {
-		region, regionBytes := protowire.ConsumeString(data)
-		if regionBytes < 0 {
+		var r record
+		var n int
+		r.region, n = protowire.ConsumeString(data)
+		skip(n)
+		r.position, n = protowire.ConsumeVarint(data)
+		skip(n)
+		r.index, n = protowire.ConsumeVarint(data)
+		skip(n)
+		r.batch, n = protowire.ConsumeBytes(data)
+		skip(n)
+		if malformed {
 			return nil, errMalformed
 		}
-		data = data[regionBytes:]
-		position, positionBytes := protowire.ConsumeVarint(data)
-		if positionBytes < 0 {
-			return nil, errMalformed
-		}
-		data = data[positionBytes:]
-		batch, batchBytes := protowire.ConsumeBytes(data)
-		if batchBytes < 0 {
-			return nil, errMalformed
-		}
-		data = data[batchBytes:]
-		records = append(records, record{recordKey{region, position}, batch[:len(batch):len(batch)]})
+		r.batch = slices.Clip(r.batch)
+		records = append(records, r)
 	}
 	return records, nil
 }

@@ -1,6 +1,7 @@
 package objectlog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -32,8 +33,9 @@ func Examine(ctx context.Context, cfg Config, replay Replay) (*Damage, error) {
 		damage.last = max(damage.last, listed.last)
 	}
 	err := f.CatchUp(ctx)
-	if err == nil && f.link.nodeLog != 0 {
-		_, err = f.replayLinked(ctx)
+	if (err == nil || errors.Is(err, errBarrier)) && f.link.nodeLog != 0 {
+		_, linkErr := f.replayLinked(ctx)
+		err = cmp.Or(linkErr, err)
 	}
 	if !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrNoCheckpoint) {
 		return nil, err
@@ -51,7 +53,7 @@ func (d *Damage) Overwrite(ctx context.Context, epoch uint64, write func(io.Writ
 	l.self = newAuthor(epoch)
 	l.end = d.last
 	// No replay passes the second object, so no opener can go on from another state.
-	for _, o := range []object{{author: l.self}, {author: l.self, payload: barrier(), isFlush: true}} {
+	for _, o := range []object{{author: l.self}, {author: l.self, payload: []byte(barrier), isFlush: true}} {
 		if err := l.appendObject(ctx, o); err != nil {
 			return err
 		}

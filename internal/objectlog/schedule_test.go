@@ -48,7 +48,22 @@ func testConfig(store shared.Store) Config {
 }
 
 func testNodeConfig(store shared.Store, interval time.Duration) NodeConfig {
-	return NodeConfig{Store: store, Root: func() string { return "1/" }, Interval: interval, Logger: slog.New(slog.DiscardHandler)}
+	return NodeConfig{
+		Store: store, Root: func() string { return "1/" }, Interval: interval, Logger: slog.New(slog.DiscardHandler), ReportBatching: func(error) {},
+		IsPurged: func(ctx context.Context, region string) (bool, error) {
+			_, err := shared.WithRetries(store).Get(ctx, tombstoneOf(region))
+			if errors.Is(err, shared.ErrNotFound) {
+				return false, nil
+			}
+			return err == nil, err
+		},
+	}
+}
+
+// tombstoneOf returns the key that marks the table of a prefix as purged.
+func tombstoneOf(relative string) string {
+	table, _, _ := strings.Cut(relative, "/")
+	return "tombstones/" + table
 }
 
 // schedule runs writers that know no lease, so only the log keeps them apart.
@@ -185,7 +200,6 @@ func (s *scheduledRegion) open(cfg Config, epoch uint64, rounds int) (*Log, *sta
 	defer s.mu.Unlock()
 	switch {
 	case errors.Is(err, ErrFenced) && s.started > epoch:
-	case errors.Is(err, ErrDamaged) && s.opened > epoch && strings.Contains(err.Error(), nodeLogFolder): // nobody needs that node log
 	case err != nil:
 		s.t.Errorf("epoch %d: %v", epoch, err)
 	case opened > epoch:
@@ -292,7 +306,7 @@ func (s *schedule) retireAtRandom() {
 			n := s.anyNode()
 			logs, _ := n.listNodeLogs(ctx)
 			for id := range logs {
-				_ = n.retire(ctx, id, "")
+				_ = n.retire(ctx, id, s.intN(2) == 0)
 			}
 		})
 	}

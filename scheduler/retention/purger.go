@@ -110,10 +110,22 @@ func (p *Purger) startPurges(ctx context.Context, running *sync.WaitGroup) (err 
 		case !registered[store]:
 			delete(p.purges, id) // the store is retired, unless a datanode brings it back
 		case isClosed(c, route):
-			p.start(ctx, running, id, c.StoreNodes(store))
+			p.start(ctx, running, id, preferCurrent(c.StoreNodes(store)))
 		}
 	}
 	return nil
+}
+
+// preferCurrent returns the nodes with ABILITY_PRELOAD, or all nodes if none has it. A kit without
+// that ability doesn't remove batched writes.
+func preferCurrent(nodes []heartbeat.NodeStatus) []heartbeat.NodeStatus {
+	current := slices.DeleteFunc(slices.Clone(nodes), func(n heartbeat.NodeStatus) bool {
+		return !slices.Contains(n.Record.GetInfo().GetAbilities(), metasrvpb.Ability_ABILITY_PRELOAD)
+	})
+	if len(current) == 0 {
+		return nodes
+	}
+	return current
 }
 
 // start begins the purge of a table on one of nodes, which is another after each failure. p.mu is

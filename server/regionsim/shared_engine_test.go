@@ -4,11 +4,13 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/datanode/shared"
 	"github.com/metasrv/metasrv/internal/objectlog"
 	"github.com/metasrv/metasrv/internal/sleep"
@@ -105,6 +107,16 @@ func (p *sharedProcess) IgnoresRenames() bool { return true }
 
 func (p *sharedProcess) Purge(ctx context.Context, table shared.TableInfo) error {
 	return p.nodeLogs.Purge(context.WithValue(ctx, mayDelete{}, true), table.Prefix)
+}
+
+func (p *sharedProcess) isPurged(ctx context.Context, region string) (bool, error) {
+	var node *shared.Node[*openRegion]
+	p.n.c.locked(func() { node = p.node })
+	var table metasrv.TableID
+	if _, err := fmt.Sscanf(region, "%d/", &table); err != nil || node == nil {
+		return false, err
+	}
+	return node.IsPurged(ctx, table)
 }
 
 // withTurn runs a change of the log, and resigns if it fails.

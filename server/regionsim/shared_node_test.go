@@ -117,7 +117,7 @@ func (n *sharedNode) start() {
 	n.process, n.silentSince = p, time.Time{}
 	p.nodeLogs = objectlog.NewNode(objectlog.NodeConfig{
 		Store: p.store, Root: func() string { return fmt.Sprintf("%d/", uint64(memory.ClusterID)) },
-		Interval: n.batchInterval, MinSegments: 20, MaxAge: 30 * time.Second, Logger: logger(),
+		IsPurged: p.isPurged, ReportBatching: func(error) {}, Interval: n.batchInterval, MinSegments: 20, MaxAge: 30 * time.Second, Logger: logger(),
 	})
 	var engine shared.Engine[*openRegion] = p
 	if n.preloads {

@@ -85,7 +85,7 @@ func runShared(ctx context.Context, cfg Config, store shared.Store, newMachine f
 	defer release()
 	engine.saving = saving
 	engine.cohortVersion = node.DataVersion
-	stopBackground := engine.startBackground(ctx, node.Self().Cluster, cfg.BatchInterval)
+	stopBackground := engine.startBackground(ctx, node, cfg.BatchInterval)
 	err = s.serve(cfg, register, func(*sync.WaitGroup) error { return node.Run(running) })
 	if err != nil || s.failed.Load() {
 		release()

@@ -129,3 +129,17 @@ func TestBatchIntervalHasLimits(t *testing.T) {
 		}
 	}
 }
+
+func TestStatusNamesNodeLogsThatHang(t *testing.T) {
+	simulateWithInterval(t, testBatchInterval, 1, func(_ *testing.T, c *sharedCluster) {
+		c.count(3, nil)
+		_, gate := c.owner()
+		gate.Hold(func(call storetest.Call) bool {
+			return call.Op == storetest.Create && strings.Contains(call.Key, "/nodes/")
+		})
+		defer gate.Release()
+		c.count(3, nil)
+		c.awaitProblem("store_upkeep_fails", "writes can't be batched")
+		c.wantCount("6")
+	})
+}

@@ -27,7 +27,7 @@ func (r *sharedRegion) takeCheckpoints(ctx context.Context) {
 		case <-r.due:
 		}
 		// The signal may be older than the last snapshot. Without a lease, the table may be purged.
-		if !r.log.CheckpointDue() || r.info.CheckLease() != nil {
+		if !r.log.CheckpointDue() || r.info.CheckLease() != nil || r.isMoving() {
 			continue
 		}
 		err := r.checkpoint(ctx)
@@ -45,6 +45,10 @@ func (r *sharedRegion) takeCheckpoints(ctx context.Context) {
 
 // checkpoint stores the state. Writes wait only while it is prepared, or copied to memory.
 func (r *sharedRegion) checkpoint(ctx context.Context) error {
+	if err := r.checkpointing.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer r.checkpointing.Release(1)
 	_, prepares := r.machine.StateMachine.(SnapshotPreparer)
 	weight := min(max(r.log.Bytes(), minSnapshotWeight), snapshotBudget/2)
 	if prepares {

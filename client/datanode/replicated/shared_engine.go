@@ -42,7 +42,8 @@ type objectEngine struct {
 	// nodeLogs batches the writes of all regions, and reads the batches of other processes.
 	nodeLogs *objectlog.Node
 	// background ends after the regions are closed.
-	background context.Context
+	background     context.Context
+	backgroundWork sync.WaitGroup
 
 	mu sync.Mutex
 	// preloads has the regions that are about to move here.
@@ -50,21 +51,35 @@ type objectEngine struct {
 }
 
 // startBackground starts the work that belongs to no open region.
-func (e *objectEngine) startBackground(ctx context.Context, cluster func() uint64, batchInterval time.Duration) (stop func()) {
+func (e *objectEngine) startBackground(ctx context.Context, node *shared.Node[*sharedRegion], batchInterval time.Duration) (stop func()) {
 	root := func() string {
-		if id := cluster(); id != 0 {
+		if id := node.Self().Cluster(); id != 0 {
 			return fmt.Sprintf("%d/", id)
 		}
 		return ""
 	}
-	e.nodeLogs = objectlog.NewNode(objectlog.NodeConfig{Store: e.store, Root: root, Interval: batchInterval, Logger: e.logger})
+	isPurged := func(ctx context.Context, region string) (bool, error) {
+		var table uint64
+		if _, err := fmt.Sscanf(region, "%d/", &table); err != nil {
+			return false, fmt.Errorf("%q is no prefix of a region: %w", region, err)
+		}
+		return node.IsPurged(ctx, metasrv.TableID(table))
+	}
+	report := func(err error) {
+		if err != nil {
+			err = fmt.Errorf("writes can't be batched, which costs more requests: %w", err)
+		}
+		node.ReportUpkeep(err)
+	}
+	e.nodeLogs = objectlog.NewNode(objectlog.NodeConfig{
+		Store: e.store, Root: root, IsPurged: isPurged, ReportBatching: report, Interval: batchInterval, Logger: e.logger,
+	})
 	background, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	e.background = background
-	var running sync.WaitGroup
-	running.Go(func() { e.nodeLogs.Run(background) })
+	e.backgroundWork.Go(func() { e.nodeLogs.Run(background) })
 	return func() {
 		cancel()
-		running.Wait()
+		e.backgroundWork.Wait()
 	}
 }
 
@@ -101,7 +116,10 @@ func (e *objectEngine) writeEmptySnapshot(w io.Writer, info shared.RegionInfo) e
 
 // newRegion returns a region without a state, and the functions that give it one.
 func (e *objectEngine) newRegion(info shared.RegionInfo) (*sharedRegion, objectlog.Replay) {
-	r := &sharedRegion{engine: e, info: info, turn: make(chan struct{}, 1), queued: make(chan struct{}, 1), due: make(chan struct{}, 1)}
+	r := &sharedRegion{
+		engine: e, info: info, checkpointing: semaphore.NewWeighted(1),
+		turn: make(chan struct{}, 1), queued: make(chan struct{}, 1), due: make(chan struct{}, 1),
+	}
 	return r, objectlog.Replay{Restore: r.restore, Apply: r.replay}
 }
 

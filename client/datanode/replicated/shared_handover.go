@@ -72,6 +72,7 @@ func (e *objectEngine) Close(ctx context.Context, r *sharedRegion) error {
 		if e.isHandedOver(r.opening) {
 			r.saveForNextOwner(ready)
 		}
+		r.log.AwaitLastRecord(ctx)
 		if err := r.machine.close(); err != nil {
 			r.machine.logger.Warn("the state machine was not closed", "error", err)
 		}

@@ -16,6 +16,9 @@ const (
 	followTime     = time.Minute
 	// A preload has caught up after a round of less than followInterval, or after maxCatchUpRounds.
 	maxCatchUpRounds = 10
+	// An owner postpones its checkpoints for followTime, and for a load at minPreloadRate in bytes a
+	// second. Their collections would delete what the target reads.
+	minPreloadRate = 1 << 20
 )
 
 // preload is a region that follows the log of its owner, because it is about to move here. Whoever
@@ -32,6 +35,7 @@ type preload struct {
 
 // PrepareMove implements shared.MovePreparer.
 func (r *sharedRegion) PrepareMove(ctx context.Context, repair bool) error {
+	r.movingUntil.Store(new(time.Now().Add(followTime + time.Duration(r.log.Bytes()/minPreloadRate)*time.Second)))
 	err := r.withTurn(ctx, func() error {
 		if err := r.log.MarkEnd(r.storing); err != nil {
 			return r.resign(err)
@@ -49,6 +53,11 @@ func (r *sharedRegion) PrepareMove(ctx context.Context, repair bool) error {
 	return nil
 }
 
+func (r *sharedRegion) isMoving() bool {
+	until := r.movingUntil.Load()
+	return until != nil && time.Now().Before(*until)
+}
+
 // Preload implements shared.Preloader. The load outlasts ctx, so that a repeated call continues it.
 func (e *objectEngine) Preload(ctx context.Context, info shared.RegionInfo) error {
 	result := make(chan error, 1)
@@ -64,9 +73,8 @@ func (e *objectEngine) Preload(ctx context.Context, info shared.RegionInfo) erro
 	}
 	select {
 	case err := <-result:
-		// The owner's last checkpoint solves both, so the move goes on without a preload.
-		if _, blocked := errors.AsType[*datanode.BlockedError](err); blocked || errors.Is(err, objectlog.ErrOvertaken) {
-			return nil
+		if _, blocked := errors.AsType[*datanode.BlockedError](err); blocked {
+			return nil // this build needs the checkpoint that the owner stores in the handover
 		}
 		return err
 	case <-ctx.Done():
@@ -86,14 +94,14 @@ func (e *objectEngine) preloadOf(info shared.RegionInfo) *preload {
 	ctx, cancel := context.WithCancel(e.background)
 	p.cancel = cancel
 	e.preloads[info.Region] = p
-	go func() {
+	e.backgroundWork.Go(func() {
 		defer close(p.done)
 		defer cancel()
 		p.run(ctx)
 		if e.removePreload(p) {
 			_ = p.region.machine.close() // nobody has seen its state
 		}
-	}()
+	})
 	return p
 }
 

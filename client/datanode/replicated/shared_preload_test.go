@@ -119,3 +119,37 @@ func TestRecoveryWithoutACheckpointNeedsConsentToAnEmptyRegion(t *testing.T) {
 		c.startWrite("1")()
 	})
 }
+
+func TestSlowPreloadIsNotOvertakenByCheckpoints(t *testing.T) {
+	simulateShared(t, 1, func(t *testing.T, c *sharedCluster) {
+		c.count(1, nil)
+		owner, _ := c.owner()
+		for i := range c.gates {
+			c.gates[i].Hold(isCheckpointRead)
+		}
+		var draining sync.WaitGroup
+		draining.Go(func() { c.drain(owner) })
+		time.Sleep(time.Second)
+		before := c.keysIn("checkpoint")
+		c.count(40, nil)
+		if after := c.keysIn("checkpoint"); !slices.Equal(after, before) {
+			t.Errorf("%v has replaced %v", after, before)
+		}
+		for i := range c.gates {
+			c.gates[i].Release()
+		}
+		draining.Wait()
+		c.wantCount("41")
+	})
+}
+
+func TestDrainOverDistanceDelaysNoWriteForASecond(t *testing.T) {
+	simulateBothLogs(t, 1, func(t *testing.T, c *sharedCluster) {
+		c.count(3, nil)
+		c.delayAllLinks(40 * time.Millisecond)
+		owner, _ := c.owner()
+		if slowest := c.underLoad(100*time.Millisecond, func() { c.drain(owner) }); slowest >= time.Second {
+			t.Errorf("a write took %s", slowest)
+		}
+	})
+}

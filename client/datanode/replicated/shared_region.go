@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
@@ -35,6 +36,10 @@ type sharedRegion struct {
 	// turn is held from an append until it is applied, and during a snapshot.
 	turn chan struct{}
 	work sync.WaitGroup
+	// checkpointing is held during a checkpoint.
+	checkpointing *semaphore.Weighted
+	// movingUntil postpones regular checkpoints. It is nil until the first PrepareMove.
+	movingUntil atomic.Pointer[time.Time]
 	// checkpointSeq and checkpointVersion are the last entry and the data version of the last
 	// checkpoint.
 	checkpointSeq, checkpointVersion atomic.Uint64

@@ -73,6 +73,15 @@ func (n *Node[R]) recoverRegion(ctx context.Context, task *metasrvpb.StoreTask_R
 	return recoverer.Recover(ctx, info, task)
 }
 
+// IsPurged reports whether a table has a tombstone. That precedes each call of Engine.Purge.
+func (n *Node[R]) IsPurged(ctx context.Context, table metasrv.TableID) (bool, error) {
+	err := n.catalog.checkNotPurged(ctx, table)
+	if errors.Is(err, metasrv.ErrTableNotFound) {
+		return true, nil
+	}
+	return false, err
+}
+
 // purge deletes a table. The tombstone comes first, so that no node opens what is left of the
 // table. A repeated purge continues where the last one has stopped.
 func (n *Node[R]) purge(ctx context.Context, table metasrv.TableID) error {

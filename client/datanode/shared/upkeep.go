@@ -30,6 +30,11 @@ func (i RegionInfo) ReportUpkeep(err error) {
 	}
 }
 
+// ReportUpkeep is like RegionInfo.ReportUpkeep, for work that belongs to no region.
+func (n *Node[R]) ReportUpkeep(err error) {
+	n.health.upkeep.noteRegion(context.Background(), 0, err)
+}
+
 func (o *opening[R]) reportUpkeep(err error) {
 	o.node.health.upkeep.noteRegion(o.ctx, o.info.Region, err)
 }
@@ -37,7 +42,7 @@ func (o *opening[R]) reportUpkeep(err error) {
 // upkeep decides whether checkpoints or deletions keep failing. It is safe for concurrent use.
 type upkeep struct {
 	mu sync.Mutex
-	// regions has the regions whose last upkeep has failed.
+	// regions has the regions whose last upkeep has failed. Region 0 stands for the node.
 	regions map[metasrv.RegionID]upkeepFailure
 	// failedDeletions counts the failed deletions of probes since the last successful one.
 	failedDeletions int
@@ -99,6 +104,9 @@ func (u *upkeep) failure() error {
 	}
 	for _, region := range slices.Sorted(maps.Keys(u.regions)) {
 		if f := u.regions[region]; f.counts && time.Since(f.at) < upkeepMemory {
+			if region == 0 {
+				return f.err
+			}
 			return fmt.Errorf("region %s: %w", region, f.err)
 		}
 	}

@@ -38,8 +38,8 @@ const (
 	drainWritePause = 2 * time.Second
 	// smallRegionBytes is the size of a drained region. The pings of all datanodes have less.
 	smallRegionBytes = 32 << 10
-	// emptyObjectBytes is the size of the objects that a deleted node log leaves.
-	emptyObjectBytes = 21
+	// emptyObjectBytes is the size of the header of a node log, and above that of a seal.
+	emptyObjectBytes = 25
 )
 
 var extraTime = flag.Duration("extra-time", 0, "further time for a failover and a drain on shared storage, for a busy machine")
@@ -375,7 +375,7 @@ func (r *sharedRun) purge() {
 		must(r.t, err)
 		var left []string
 		for _, o := range objects {
-			if !isInNodeLog(o.Key) || o.Size > emptyObjectBytes {
+			if !isInNodeLog(o.Key) || o.Size > emptyObjectBytes && path.Base(o.Key) != "retired" {
 				left = append(left, o.Key)
 			}
 		}
