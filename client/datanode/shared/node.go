@@ -21,7 +21,7 @@ import (
 )
 
 // maxOpens and maxPurges limit the concurrent calls of Engine.Open and Engine.Purge.
-const maxOpens, maxPurges = 32, 4
+const maxOpens, maxPurges = 64, 4
 
 // Node is a datanode whose regions, of type R, are in a shared store. It needs no disk. It is safe
 // for concurrent use.
