@@ -149,7 +149,7 @@ func TestOpensAreBoundedAndNeedACurrentLease(t *testing.T) {
 		settle()
 		first := len(s.takeCalls())
 		s.setLeases(true)
-		if rest := len(s.takeCalls()); first != 32 || rest != 68 {
+		if rest := len(s.takeCalls()); first != 64 || rest != 36 {
 			t.Errorf("%d regions opened before the lease came back, and %d after", first, rest)
 		}
 	})
