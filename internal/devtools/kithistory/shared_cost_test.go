@@ -13,7 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/metasrv/metasrv/internal/bucket/buckettest"
+	"github.com/johannesboyne/gofakes3"
+	"github.com/johannesboyne/gofakes3/backend/s3mem"
+
 	"github.com/metasrv/metasrv/internal/devtools/kitcluster"
 )
 
@@ -63,9 +65,9 @@ func startInMemory(b *testing.B, regions uint32, interval time.Duration) *shared
 	if *costTime == 0 {
 		b.Skip("make bench-shared-cost runs it")
 	}
-	handler, backend := buckettest.NewS3(b)
+	backend := &indexedBucket{Backend: s3mem.New()}
 	must(b, backend.CreateBucket(strings.TrimPrefix(testBucket, "s3://")))
-	server := httptest.NewServer(handler)
+	server := httptest.NewServer(gofakes3.New(backend).Server())
 	b.Cleanup(server.Close)
 	pointTo(b, server.URL)
 	endpoint, err := url.Parse(server.URL)
