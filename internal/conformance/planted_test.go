@@ -65,7 +65,7 @@ var strictFaults = map[string]fault{
 }
 
 var sharedFaults = map[string]fault{
-	"ignores the route's epoch": {Route, "creation", "shared/request.go", "case epoch != o.info.Epoch || ", "case "},
+	"ignores the route's epoch": {Route, "creation", "shared/request.go", "case epoch != o.epoch.Load() || ", "case "},
 	"restores nothing":          {Durability, "wipe", kvStore, "gobmap.Decode(r, s)", "nil"},
 	"ignores the lease":         {Lease, "outage", "shared/opening.go", "o.info.Epoch).Valid", "o.info.Epoch).Granted"},
 	"collects fences":           {Fence, "late-put", objectLog + "checkpoint.go", " && o.Size != fenceBytes", ""},
@@ -80,7 +80,7 @@ var sharedFaults = map[string]fault{
 		Store, "lost-region", "replicated/shared_engine.go", "r.log, err = follower.Open(", "_ = e.Create(ctx, info)\nr.log, err = follower.Open(",
 	},
 	"one id for all stores": {Store, "other-store", "shared/join.go", "1+mathrand.Int64N(", "1+0*mathrand.Int64N("},
-	"trusts its store":      {Store, "bad-store", "shared/join.go", "range raceCount {", "range 0 {"},
+	"trusts its store":      {Store, "bad-store", "shared/join.go", "for len(steps) > 0 {", "for steps = slices.Delete(steps, 1, 3); len(steps) > 0; {"},
 	"deletes on a drop": {
 		KeepData, "move", "shared/instruct.go", "\tn.dropOpening(o)\n",
 		"n.dropOpening(o)\n_ = n.catalog.deleteTable(context.Background(), tableInfo(o.info.Cluster, o.info.Region.Table()))\n",

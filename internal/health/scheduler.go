@@ -87,7 +87,8 @@ func RegionCannotMove(id uint64, cause string) Problem {
 	return rowOf("stalled_procedure").problem("procedure %d can't move a region: %s", id, cause).
 		about(procedureSubject(id)).
 		advise("Keep its owner running. If an object is missing or damaged, only the owner has all rows").
-		inspect("When metasrv tries again", fmt.Sprintf("metactl procedure get %d", id))
+		inspect("When metasrv tries again", fmt.Sprintf("metactl procedure get %d", id)).
+		run("Fix the cause, and wait for the next attempt", fmt.Sprintf("metactl procedure wait %d", id))
 }
 
 // SwitchRetried describes a split, a merge or a truncation that has stopped its regions in vain.

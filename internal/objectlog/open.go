@@ -123,7 +123,7 @@ func (f *Follower) readVerified(ctx context.Context, read func(context.Context) 
 func (l *Log) latestCheckpoint(ctx context.Context) (uint64, error) {
 	manifests, err := l.list(ctx, manifestFolder, manifestFolder)
 	if err == nil && !manifests.found {
-		return 0, ErrNoCheckpoint
+		return 0, fmt.Errorf("%w below %s%s", ErrNoCheckpoint, l.prefix, manifestFolder)
 	}
 	return manifests.last, err
 }

@@ -49,6 +49,9 @@ func runDatanode(ctx context.Context, cfg Config, p program) (err error) {
 		return err
 	}
 	cfg.findBuild()
+	if cfg.BatchInterval != 0 {
+		cmp.Or(cfg.Logger, slog.Default()).Warn("the batch interval is ignored, because the datanode uses no shared store")
+	}
 	if cfg.Listener != nil {
 		defer cfg.Listener.Close()
 	}

@@ -74,6 +74,9 @@ func (e *objectEngine) startBackground(ctx context.Context, node *shared.Node[*s
 	e.nodeLogs = objectlog.NewNode(objectlog.NodeConfig{
 		Store: e.store, Root: root, IsPurged: isPurged, ReportBatching: report, Interval: batchInterval, Logger: e.logger,
 	})
+	if batchInterval > 0 {
+		e.logger.Info("node batches the writes of its regions", "interval", batchInterval)
+	}
 	background, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	e.background = background
 	e.backgroundWork.Go(func() { e.nodeLogs.Run(background) })
