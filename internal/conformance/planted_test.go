@@ -67,7 +67,7 @@ var strictFaults = map[string]fault{
 var sharedFaults = map[string]fault{
 	"ignores the route's epoch": {Route, "creation", "shared/request.go", "case epoch != o.epoch.Load() || ", "case "},
 	"restores nothing":          {Durability, "wipe", kvStore, "gobmap.Decode(r, s)", "nil"},
-	"ignores the lease":         {Lease, "outage", "shared/opening.go", "o.info.Epoch).Valid", "o.info.Epoch).Granted"},
+	"ignores the lease":         {Lease, "outage", "shared/opening.go", "epoch).Valid", "epoch).Granted"},
 	"collects fences":           {Fence, "late-put", objectLog + "checkpoint.go", " && o.Size != fenceBytes", ""},
 	"collects later manifests": {
 		Fence, "late-delete", objectLog + "checkpoint.go", "(manifestFolder, o.Key); ok && position < durable", "(manifestFolder, o.Key); ok && position != durable",

@@ -88,7 +88,7 @@ func RegionCannotMove(id uint64, cause string) Problem {
 		about(procedureSubject(id)).
 		advise("Keep its owner running. If an object is missing or damaged, only the owner has all rows").
 		inspect("When metasrv tries again", fmt.Sprintf("metactl procedure get %d", id)).
-		run("Fix the cause, and wait for the next attempt", fmt.Sprintf("metactl procedure wait %d", id))
+		run("Fix the cause, and wait for the next attempt", "metactl status --wait 20m")
 }
 
 // SwitchRetried describes a split, a merge or a truncation that has stopped its regions in vain.
