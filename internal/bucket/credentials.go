@@ -30,7 +30,8 @@ type credentialChain struct {
 	// role is the source of cached, or nil.
 	role   *role
 	cached credentials.Value
-	// refresh gets the result of the refresh that began at refreshedAt. It is nil once that is read.
+	// refresh gets the result of the refresh that began at refreshedAt. It is nil once that is
+	// read.
 	refresh     chan refreshResult
 	refreshedAt time.Time
 }

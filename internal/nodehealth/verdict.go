@@ -89,8 +89,8 @@ type Verdict struct {
 	FailedZoneLinks []ZoneLink
 	// FlappingLinks has the flapping links between datanodes that no finding explains.
 	FlappingLinks []Link
-	// FailingStores has the shared stores that fail or are slow for most of their datanodes. No node
-	// is blamed for them.
+	// FailingStores has the shared stores that fail or are slow for most of their datanodes. No
+	// node is blamed for them.
 	FailingStores []StoreFault
 	// FailingUpkeep has the shared stores that serve writes, but in which checkpoints or deletions
 	// keep failing. UnsafeStores has the stores that have failed a datanode's test at its start.

@@ -11,13 +11,14 @@ import (
 )
 
 const (
-	// A preloaded region reads its log each followInterval, until followTime after metasrv has asked.
+	// A preloaded region reads its log each followInterval, until followTime after metasrv has
+	// asked.
 	followInterval = 500 * time.Millisecond
 	followTime     = time.Minute
 	// A preload has caught up after a round of less than followInterval, or after maxCatchUpRounds.
 	maxCatchUpRounds = 10
-	// An owner postpones its checkpoints for followTime, and for a load at minPreloadRate in bytes a
-	// second. Their collections would delete what the target reads.
+	// An owner postpones its checkpoints for followTime, and for a load at minPreloadRate in bytes
+	// a second. Their collections would delete what the target reads.
 	minPreloadRate = 1 << 20
 )
 

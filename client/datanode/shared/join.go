@@ -29,8 +29,8 @@ const (
 	// A starting node runs raceCount races at once, each of racerCount creations. The races are
 	// small, because SeaweedFS lets each further racer of a key wait seconds longer.
 	raceCount, racerCount = 10, 3
-	// joinTimeout limits the first of the joinAttempts of a step. It doubles whenever it expires, up
-	// to maxJoinTimeout.
+	// joinTimeout limits the first of the joinAttempts of a step. It doubles whenever it expires,
+	// up to maxJoinTimeout.
 	joinTimeout, maxJoinTimeout = 10 * time.Second, 5 * time.Minute
 	joinAttempts                = 3
 )

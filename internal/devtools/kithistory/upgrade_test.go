@@ -44,6 +44,7 @@ func TestUpgradeOnSharedStorage(t *testing.T) {
 		{"offer batched regions to the release", r.checkReleaseRefusesBatchedRegions},
 		{"turn batching off", func() { r.restartAll(nil) }},
 		{"go back to the release", r.downgradeAll},
+		{"upgrade a datanode, which purges the node logs", func() { r.upgradeNode(newNode) }},
 	} {
 		t.Log(time.Now().Format("15:04:05.000"), step.name)
 		step.do()
@@ -91,24 +92,18 @@ func (r *sharedRun) downgradeAll() {
 // checkReleaseRefusesBatchedRegions kills all datanodes while their last writes are in node logs,
 // and starts only the release. If it opened a region, the history would lose these writes.
 func (r *sharedRun) checkReleaseRefusesBatchedRegions() {
-	const node = 0
-	r.sendKill(allNodes)
-	for _, killed := range r.Nodes {
-		<-killed.Done()
-	}
 	r.NodeFlags = nil
-	r.Released[node] = *releasedProgram
-	must(r.t, r.StartNode(node))
+	for _, node := range allNodes {
+		r.Released[node] = *releasedProgram
+	}
+	r.kill(0, allNodes...)
 	r.await("the release refuses a region", func() bool {
 		regions, err := r.ListRegions(r.t.Context())
 		return err == nil && strings.Contains(fmt.Sprint(regions), "format 2 needs a later release")
 	})
-	r.Nodes[node].Kill()
-	delete(r.Released, node)
+	clear(r.Released)
 	r.NodeFlags = batching()
-	for _, node := range allNodes {
-		must(r.t, r.StartNode(node))
-	}
+	r.kill(0, allNodes...)
 }
 
 // gatherOn moves all regions to one datanode, and waits until it has stored their checkpoints.
