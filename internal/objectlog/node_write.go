@@ -30,7 +30,7 @@ const (
 	regionWindow = 32
 	// segmentTimeout ends the attempts to store a segment. The regions then store their batches by
 	// themselves, for failurePause at least.
-	segmentTimeout = 10 * time.Second
+	segmentTimeout = 20 * time.Second
 	failurePause   = time.Minute
 	// lastDeletionTimeout limits the deletion of the node log at the end of the process.
 	lastDeletionTimeout = 2 * time.Second
