@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"runtime/debug"
 	"syscall"
 
 	"github.com/metasrv/metasrv"
@@ -55,6 +56,9 @@ func serve(ctx context.Context, cfg replicated.Config, location string) error {
 	objects, err := s3.Open(location)
 	if err != nil {
 		return err
+	}
+	if os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(70) // rows fill the heap, and Go's default would double it
 	}
 	return replicated.RunShared(ctx, cfg, objects, newStore)
 }
