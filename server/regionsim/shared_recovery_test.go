@@ -47,7 +47,7 @@ func TestSharedRegionOpensAtOnceAfterItsRecovery(t *testing.T) {
 		if got := c.recoverShared(g, &metasrvpb.RecoverRegionsRequest{}); !proto.Equal(got, want) {
 			t.Errorf("the preview is %v", got)
 		}
-		c.awaitStatus("put them back", "metactl region recover "+g.id.String())
+		c.awaitStatus("put it back", "metactl region recover "+g.id.String())
 		c.awaitProblem("the log has a gap", "put them back", "metactl region recover "+g.id.String())
 		want.Recovered = true
 		if got := c.recoverShared(g, &metasrvpb.RecoverRegionsRequest{AcceptDataLoss: true}); !proto.Equal(got, want) {
