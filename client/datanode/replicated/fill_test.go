@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -151,6 +152,48 @@ func TestMergeOfTwoSchemas(t *testing.T) {
 	machine := n.replica(1).backend.(*memoryBackend)
 	if got := machine.StateMachine.(*mergingCounts).Counts; !slices.Equal(got, []int{2, 0}) || machine.schema.GetVersion() != 3 {
 		t.Errorf("got %v under %v", got, machine.schema)
+	}
+}
+
+// watchedCounters calls beforeSnapshot in each Snapshot.
+type watchedCounters struct {
+	counters
+	beforeSnapshot func()
+}
+
+func (c watchedCounters) CopyKeys(from StateMachine, keep func(string) bool) error {
+	return c.counters.CopyKeys(from.(watchedCounters).counters, keep)
+}
+
+func (c watchedCounters) Snapshot(w io.Writer) error {
+	c.beforeSnapshot()
+	return c.counters.Snapshot(w)
+}
+
+// A goroutine that waits for a mutex also stops simulated time, so a slow sync would never end.
+func TestNoStateIsLockedWhileATargetIsSaved(t *testing.T) {
+	var watched []*replica
+	snapshots := 0
+	wantUnlocked := func() {
+		for _, r := range watched {
+			snapshots++
+			if !r.mu.TryLock() {
+				t.Errorf("the replica in %s is locked", r.info.Dir)
+				continue
+			}
+			r.mu.Unlock()
+		}
+	}
+	n := newLocalNode(t, memoryProgram(1<<20, func(datanode.ReplicaInfo) watchedCounters { return watchedCounters{counters{}, wantUnlocked} }))
+	target, source := n.replica(1), n.replica(2)
+	n.follow(source, 0, 1, 3, increments(1, 3)...)
+	sources, keys := []datanode.Replica{source}, hashKeys(t, 1)
+	watched = []*replica{target, source}
+	n.must(target.Fill(t.Context(), sources, keys))
+	n.must(target.PrepareSwitch(t.Context(), sources, keys))
+	watched = nil
+	if snapshots == 0 {
+		t.Error("the target has saved no snapshot")
 	}
 }
 

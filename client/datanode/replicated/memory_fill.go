@@ -9,7 +9,10 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"sync"
 	"time"
+
+	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
 const (
@@ -44,12 +47,13 @@ func (b *memoryBackend) copySources(context.Context, []source, func(string) bool
 
 func (b *memoryBackend) completeCopy(ctx context.Context, sources []source, keep func(string) bool) (err error) {
 	var states []heldState
-	defer func() {
+	release := sync.OnceValue(func() (err error) {
 		for _, s := range states {
 			err = errors.Join(err, s.release())
 		}
-		err = errors.Join(err, os.RemoveAll(b.r.path(scratchDir)))
-	}()
+		return errors.Join(err, os.RemoveAll(b.r.path(scratchDir)))
+	})
+	defer func() { err = errors.Join(err, release()) }()
 	for _, s := range sources { // first, because a source that is held applies nothing
 		if s.replica != nil {
 			s.awaitSettled(ctx)
@@ -60,10 +64,19 @@ func (b *memoryBackend) completeCopy(ctx context.Context, sources []source, keep
 		if err != nil {
 			return err
 		}
-		states, sources[i].end = append(states, state), state.applied
+		states = append(states, state)
+		sources[i].end = state.applied
 	}
 	return b.r.withTurn(func() error {
-		return b.r.guard("CopyKeys", func() error { return b.buildFrom(states, sources, keep) })
+		return b.r.guard("CopyKeys", func() error {
+			p, header, err := b.buildFrom(states, sources, keep)
+			if err != nil {
+				return err
+			}
+			// Writes to the sources needn't wait for the disk. The deferred call returns the error.
+			_ = release()
+			return b.saveBuilt(p, header, sources)
+		})
 	})
 }
 
@@ -114,17 +127,17 @@ func (b *memoryBackend) loadState(i int, dir string, replay func(*progress, appl
 	return heldState{machine.StateMachine, p.freeze(), machine.close}, nil
 }
 
-// buildFrom durably replaces the state by some keys of states. The caller has the turn.
-func (b *memoryBackend) buildFrom(states []heldState, sources []source, keep func(string) bool) error {
+// buildFrom replaces the state in memory by some keys of states. The caller has the turn.
+func (b *memoryBackend) buildFrom(states []heldState, sources []source, keep func(string) bool) (progress, *datanodepb.SnapshotHeader, error) {
 	b.r.mu.Lock()
 	defer b.r.mu.Unlock()
 	if err := b.close(); err != nil {
-		return err
+		return progress{}, nil, err
 	}
 	b.memoryMachine = b.emptyMachine(b.r.info)
 	splitter, ok := b.StateMachine.(Splitter)
 	if !ok {
-		return errors.New("the state machine has no method CopyKeys")
+		return progress{}, nil, errors.New("the state machine has no method CopyKeys")
 	}
 	// A state can only be converted to a newer schema, so the oldest source comes first.
 	slices.SortStableFunc(states, func(a, b heldState) int { return cmp.Compare(schemaRank(a.schema), schemaRank(b.schema)) })
@@ -134,15 +147,20 @@ func (b *memoryBackend) buildFrom(states []heldState, sources []source, keep fun
 	}
 	p, header, err := b.r.inherit(inherited, sources)
 	if err != nil {
-		return err
+		return progress{}, nil, err
 	}
 	b.setVersion(p.version)
 	for _, s := range states {
 		b.setSchema(s.schema)
 		if err := splitter.CopyKeys(s.machine, keep); err != nil {
-			return fmt.Errorf("CopyKeys: %w", err)
+			return progress{}, nil, fmt.Errorf("CopyKeys: %w", err)
 		}
 	}
+	return p, header, nil
+}
+
+// saveBuilt makes the result of buildFrom durable. The caller has the turn.
+func (b *memoryBackend) saveBuilt(p progress, header *datanodepb.SnapshotHeader, sources []source) error {
 	save := b.r.savePrepared
 	if slices.ContainsFunc(sources, source.mayBeLarge) {
 		save = b.r.saveSnapshot
@@ -150,6 +168,8 @@ func (b *memoryBackend) buildFrom(states []heldState, sources []source, keep fun
 	if err := save(b.describe(header), b.writeTo); err != nil {
 		return err
 	}
+	b.r.mu.Lock()
+	defer b.r.mu.Unlock()
 	b.r.setProgress(p)
 	b.measureFile()
 	return nil

@@ -40,7 +40,7 @@ func (r *replica) savePrepared(header *datanodepb.SnapshotHeader, writeData func
 	}
 	// The epoch is random, because the log takes entries with the same position to be equal.
 	err := r.log.TryAppend(datanode.Position{}, []*datanodepb.Entry{{Epoch: preparedEpoch | rand.Uint64(), Value: data.Bytes()}})
-	if errors.Is(err, sharedlog.ErrFull) { // the sources are held, and can't make room
+	if errors.Is(err, sharedlog.ErrFull) { // the switch must not wait for room
 		r.countPrepared(0)
 		return r.saveEncoded(data.Bytes())
 	}
