@@ -309,7 +309,7 @@ func (c *tableComparison) demote(region *storagepb.RegionRecord, r heartbeat.Reg
 // lease. That happens only if metasrv has lost writes.
 func (c *tableComparison) compareLeader(region *storagepb.RegionRecord, at int) {
 	r := c.report[at]
-	if watermark.IsAbove(region, r) {
+	if !c.isShared() && watermark.IsAbove(region, r) {
 		c.Absent = append(c.Absent, heartbeat.Absence{Region: r.Region, Replica: r.Replica, SetBack: true})
 		c.Waits = true // a growing log causes no new comparison
 		return

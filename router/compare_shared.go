@@ -31,9 +31,13 @@ func (c *tableComparison) closeUnassignedRegions(assigned []bool) {
 
 // openSharedRegion adds region to the OpenSharedRegions instruction.
 func (c *tableComparison) openSharedRegion(region *storagepb.RegionRecord) {
-	if !region.Demoting {
-		c.toOpen = append(c.toOpen, c.regionConfig(region))
+	if region.Demoting {
+		return
 	}
+	config := c.regionConfig(region)
+	config.WatermarkEpoch = region.WatermarkEpoch
+	config.WatermarkSequence = region.WatermarkSequence
+	c.toOpen = append(c.toOpen, config)
 }
 
 // addOpenInstructions turns c.toOpen into instructions.

@@ -7,6 +7,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/watermark"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -85,6 +86,7 @@ func (r regionChange) reassign(cmd *storagepb.AddReplica) error {
 	if err != nil {
 		return err
 	}
+	watermark.Raise(r.region, watermark.Of(cmd))
 	r.result.ReplicaId = assignOwner(r.tx, r.region, cmd.NodeId, node)
 	return nil
 }
@@ -115,6 +117,7 @@ func (r *tableRestore) assignOwners() (changed bool) {
 		}
 		region := FindRegion(r.Route, metasrv.RegionID(planned.RegionId))
 		assignOwner(r.tx, region, target.NodeId, node)
+		watermark.Raise(region, watermark.Of(waiting[planned.RegionId]))
 		region.ConfVersion++
 		delete(waiting, planned.RegionId)
 		changed = true

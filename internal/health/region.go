@@ -186,7 +186,8 @@ func (p Problem) withRemedySteps(r *metasrvpb.RegionRemedy, nodeDataNeeded bool)
 			awaitRegions()
 	case metasrvpb.RegionStep_REGION_STEP_FIX_STORE:
 		return p.inspect("Their rows are in a shared store, where node "+node+" can't use them. Fix the error that it reports", "metactl region get "+region).
-			inspect("Only if that error names a missing or damaged object, put it back. Without a copy, see what a recovery would lose", "metactl region recover "+region).
+			inspect("Only if that error names a missing or damaged object, put it back. Without a copy, see what a recovery would lose",
+				"metactl region recover "+region).
 			awaitRegions()
 	case metasrvpb.RegionStep_REGION_STEP_ADD_REPLICA:
 		return p.advise("metasrv adds replicas by itself after some time").move("To add a replica now", MoveOf(r))

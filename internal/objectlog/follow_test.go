@@ -49,6 +49,44 @@ func TestMarkEndShowsTheLossOfTheLastBatch(t *testing.T) {
 	}
 }
 
+// replayOfAtLeast returns a Replay that knows that the log had the given number of batches.
+func (s *state) replayOfAtLeast(batches int) Replay {
+	replay := s.replay()
+	replay.CheckEnd = func() error {
+		if len(s.batches) < batches {
+			return errors.New("too few batches")
+		}
+		return nil
+	}
+	return replay
+}
+
+func TestLostLastBatchFailsTheOpeningUntilItIsBack(t *testing.T) {
+	store := &storetest.Memory{}
+	filledLog(t, store)
+	putBack := loseObject(t, store, testPrefix+logName(4))
+	if _, err := Open(t.Context(), testConfig(store), 2, new(state).replayOfAtLeast(3)); !errors.Is(err, ErrDamaged) {
+		t.Errorf("got %v", err)
+	}
+	putBack()
+	_, err := Open(t.Context(), testConfig(store), 3, new(state).replayOfAtLeast(3))
+	must(t, err)
+}
+
+func TestLateBatchDoesNotContinueASalvagedLog(t *testing.T) {
+	store := &storetest.Memory{}
+	owner := filledLog(t, store)
+	must(t, owner.Append(t.Context(), []byte("d")), store.Delete(t.Context(), []string{testPrefix + logName(4), testPrefix + logName(5)}))
+	st := &state{}
+	damage, err := Examine(t.Context(), testConfig(store), st.replayOfAtLeast(4))
+	must(t, err)
+	must(t, damage.Overwrite(t.Context(), 1, st.write), owner.Append(t.Context(), []byte("late")))
+	_, err = Open(t.Context(), testConfig(store), 2, st.replay())
+	if err != nil || !slices.Equal(st.batches[1:], []string{"b"}) {
+		t.Errorf("the region has opened with %v (%v)", st.batches, err)
+	}
+}
+
 func TestExamineFindsNoDamageInAnIntactLog(t *testing.T) {
 	store := &storetest.Memory{}
 	filledLog(t, store)

@@ -32,7 +32,10 @@ func (p *process) wantAllOrDamage(want ...string) {
 func loseSegment(t *testing.T, store *storetest.Memory, p *process) (putBack func()) {
 	p.write(testPrefix, "a", "b", "c", "d")
 	p.kill()
-	key := store.Keys(nodeLogsKey)[2]
+	return loseObject(t, store, store.Keys(nodeLogsKey)[2])
+}
+
+func loseObject(t *testing.T, store *storetest.Memory, key string) (putBack func()) {
 	data, err := store.Get(t.Context(), key)
 	must(t, err, store.Delete(t.Context(), []string{key}))
 	return func() { must(t, store.Create(t.Context(), key, data)) }
@@ -47,6 +50,19 @@ func TestLostSegmentFailsTheOpeningUntilItIsBack(t *testing.T) {
 		time.Sleep(4 * defaultMaxAge) // sweeps must keep the other segments
 		putBack()
 		other.wantOpening(testPrefix, 3, "a", "b", "c", "d")
+	})
+}
+
+func TestLostLastSegmentFailsTheOpening(t *testing.T) {
+	simulateNodes(t, func(t *testing.T, store *storetest.Memory, p, other *process) {
+		p.write(testPrefix, "a", "b", "c")
+		p.kill()
+		loseObject(t, store, slices.Max(store.Keys(nodeLogsKey)))
+		for epoch := uint64(2); epoch <= 3; epoch++ {
+			if _, err := Open(t.Context(), other.config(testPrefix), epoch, new(state).replayOfAtLeast(3)); !errors.Is(err, ErrDamaged) {
+				t.Errorf("epoch %d: got %v", epoch, err)
+			}
+		}
 	})
 }
 

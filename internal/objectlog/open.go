@@ -29,6 +29,9 @@ type Replay struct {
 	Restore func(snapshot io.Reader) error
 	// Apply executes the next batch. It may keep batch.
 	Apply func(batch []byte) error
+	// CheckEnd returns an error if the caller knows of more batches than it has got. The log alone
+	// can't show that its last objects are lost. It may be nil.
+	CheckEnd func() error
 }
 
 // Follower replays a log that may have a writer. Its calls must not overlap.
@@ -181,6 +184,9 @@ func (f *Follower) replayAndFence(ctx context.Context) error {
 		if err := f.replayLog(ctx); err != nil {
 			return err
 		}
+		if err := f.checkOwnEnd(); err != nil { // before the fence takes the number of a lost object
+			return err
+		}
 		switch err := l.appendObject(ctx, object{author: l.self}); {
 		case err == nil:
 			f.firstFence = min(f.firstFence, l.end)
@@ -189,6 +195,24 @@ func (f *Follower) replayAndFence(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// checkOwnEnd returns ErrDamaged if a log without a link has lost its last objects.
+func (f *Follower) checkOwnEnd() error {
+	if f.link.nodeLog != 0 {
+		return nil
+	}
+	return f.checkEnd(fmt.Sprintf("the objects from %s%s on", f.log.prefix, logName(f.log.end+1)))
+}
+
+func (f *Follower) checkEnd(objects string) error {
+	if f.replay.CheckEnd == nil {
+		return nil
+	}
+	if err := f.replay.CheckEnd(); err != nil {
+		return fmt.Errorf("%w: %s are missing: %w", ErrDamaged, objects, err)
+	}
+	return nil
 }
 
 // replayLog applies the log objects after log.end. It reads up to the last listed number, so that
@@ -255,7 +279,11 @@ func (f *Follower) replayLinked(ctx context.Context) ([][]byte, error) {
 	if applyErr := f.apply(batches); applyErr != nil {
 		return nil, fmt.Errorf("apply node log %016x: %w", f.link.nodeLog, applyErr)
 	}
-	return batches, err
+	if err != nil {
+		return batches, err
+	}
+	segments := f.log.node.objectsOf(f.link.nodeLog).prefix + logFolder
+	return batches, f.checkEnd(fmt.Sprintf("the newest objects in %s or %s%s", segments, f.log.prefix, logFolder))
 }
 
 // adoptLinked copies the linked batches into the region's own log. That also fails a slow opener,

@@ -7,6 +7,10 @@ import (
 	"io"
 )
 
+// salvageDistance is the number of positions that a salvage skips. Nobody knows how long the log was,
+// and an object that is put back or arrives late must lie below the new checkpoint.
+const salvageDistance = 1 << 32
+
 // Damage describes a log with a missing or damaged object.
 type Damage struct {
 	// Cause names the first such object.
@@ -33,6 +37,9 @@ func Examine(ctx context.Context, cfg Config, replay Replay) (*Damage, error) {
 		damage.last = max(damage.last, listed.last)
 	}
 	err := f.CatchUp(ctx)
+	if err == nil {
+		err = f.checkOwnEnd()
+	}
 	if (err == nil || errors.Is(err, errBarrier)) && f.link.nodeLog != 0 {
 		_, linkErr := f.replayLinked(ctx)
 		err = cmp.Or(linkErr, err)
@@ -58,7 +65,7 @@ func (d *Damage) Overwrite(ctx context.Context, epoch uint64, write func(io.Writ
 			return err
 		}
 	}
-	if err := l.Checkpoint(ctx, &Snapshot{l.end, write}); err != nil {
+	if err := l.Checkpoint(ctx, &Snapshot{l.end + salvageDistance, write}); err != nil {
 		return err
 	}
 	_ = l.Collect(ctx) // the next collection deletes the rest

@@ -1,6 +1,9 @@
 // Package watermark reads and changes the low watermark of a region: a log position that all its
 // in-sync replicas had when a replica was last removed. A replica below it is on an old disk. If
 // that replica led, its new writes would pass for the rows of the removed one (rule 30).
+//
+// A region in a shared store has the last report of an earlier owner instead. Its next owner makes
+// the comparison, so IsAbove doesn't apply.
 package watermark
 
 import (
@@ -11,6 +14,9 @@ import (
 
 // MinVersion is the command version that introduced low watermarks, recoveries and forks.
 const MinVersion = 5
+
+// SharedMinVersion is the command version that introduced the low watermarks of shared regions.
+const SharedMinVersion = 6
 
 // NeedsMinVersion reports whether c has a low watermark, a recovery, a fork or a reassignment.
 func NeedsMinVersion(c *storagepb.RegionChange) bool {

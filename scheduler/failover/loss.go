@@ -10,19 +10,19 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// lossCounter finds what recoveries would cost. It reads the logs of each node once.
-type lossCounter struct {
+// knownLogs has the logs that replicas are known to have had. It reads those of each node once.
+type knownLogs struct {
 	cluster *observed.Cluster
 	logEnds map[metasrv.NodeID]map[metasrv.ReplicaID]succession.LogPosition
 }
 
-func newLossCounter(c *observed.Cluster) *lossCounter {
-	return &lossCounter{cluster: c, logEnds: map[metasrv.NodeID]map[metasrv.ReplicaID]succession.LogPosition{}}
+func newKnownLogs(c *observed.Cluster) *knownLogs {
+	return &knownLogs{cluster: c, logEnds: map[metasrv.NodeID]map[metasrv.ReplicaID]succession.LogPosition{}}
 }
 
-// count stores in outcome which writes are lost and which return, if region goes on with the log
+// countLoss stores in outcome which writes are lost and which return, if region goes on with the log
 // that ends at survivor.
-func (k *lossCounter) count(region *storagepb.RegionRecord, survivor succession.LogPosition, outcome *metasrvpb.RegionRecovery) error {
+func (k *knownLogs) countLoss(region *storagepb.RegionRecord, survivor succession.LogPosition, outcome *metasrvpb.RegionRecovery) error {
 	view := k.cluster.View
 	missingOf := func(log succession.LogPosition) uint64 {
 		return log.Sequence - router.CommonPrefix(view, region, survivor, log)
@@ -52,7 +52,7 @@ func (k *lossCounter) count(region *storagepb.RegionRecord, survivor succession.
 }
 
 // logEndOf returns the newest log that r is known to have had.
-func (k *lossCounter) logEndOf(r *storagepb.ReplicaRecord) (log succession.LogPosition, known bool, err error) {
+func (k *knownLogs) logEndOf(r *storagepb.ReplicaRecord) (log succession.LogPosition, known bool, err error) {
 	node := metasrv.NodeID(r.GetNodeId())
 	if k.logEnds[node] == nil {
 		if k.logEnds[node], err = k.cluster.Tracker.LogEnds(k.cluster.View, node); err != nil {
@@ -61,4 +61,18 @@ func (k *lossCounter) logEndOf(r *storagepb.ReplicaRecord) (log succession.LogPo
 	}
 	log, known = k.logEnds[node][metasrv.ReplicaID(r.GetReplicaId())]
 	return log, known, nil
+}
+
+// sharedWatermark returns the newest log that an owner of a shared region has reported.
+func (k *knownLogs) sharedWatermark(region *storagepb.RegionRecord) succession.LogPosition {
+	if k.cluster.View.ClusterVersion() < watermark.SharedMinVersion {
+		return succession.LogPosition{}
+	}
+	low := watermark.Of(region)
+	// An unreadable record must not leave a region without an owner.
+	log, _, _ := k.logEndOf(observed.Replica(region, region.GetLeaderReplicaId()))
+	if log.Sequence > 0 && log.Compare(low) > 0 {
+		return log
+	}
+	return low
 }

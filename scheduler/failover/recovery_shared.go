@@ -12,6 +12,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/heartbeat/succession"
 	"github.com/metasrv/metasrv/internal/nodehealth"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -138,7 +139,7 @@ func (f *Loop) tryStoreRecovery(
 		outcome.Refusal = fmt.Sprintf("node %d may still serve or open it. Try again when its opening has failed; see: metactl region get %s", node, id)
 		return 0, true, nil
 	default:
-		err = f.runStoreRecovery(ctx, req, region, examiner, outcome)
+		err = f.runStoreRecovery(ctx, req, region, newKnownLogs(c).sharedWatermark(region), examiner, outcome)
 	}
 	if outcome.Recovered {
 		return region.LeaderEpoch, false, err
@@ -161,7 +162,8 @@ func chooseExaminer(c *observed.Cluster, region *storagepb.RegionRecord) (examin
 
 // runStoreRecovery has examiner run the task RecoverRegion, and fills in outcome.
 func (f *Loop) runStoreRecovery(
-	ctx context.Context, req *metasrvpb.RecoverRegionsRequest, region *storagepb.RegionRecord, examiner heartbeat.NodeStatus, outcome *metasrvpb.RegionRecovery,
+	ctx context.Context, req *metasrvpb.RecoverRegionsRequest, region *storagepb.RegionRecord, low succession.LogPosition,
+	examiner heartbeat.NodeStatus, outcome *metasrvpb.RegionRecovery,
 ) error {
 	id := metasrv.RegionID(region.RegionId)
 	table, err := router.SharedDefinition(f.View(), id.Table(), examiner.ID)
@@ -175,6 +177,7 @@ func (f *Loop) runStoreRecovery(
 		RecoverRegion: &metasrvpb.StoreTask_RecoverRegion{
 			Table: table, RegionId: region.RegionId, LeaderEpoch: region.LeaderEpoch,
 			AcceptDataLoss: req.GetAcceptDataLoss(), RecreateEmpty: req.GetRecreateEmpty(),
+			WatermarkEpoch: low.Epoch, WatermarkSequence: low.Sequence,
 		},
 	}})
 	damage := result.GetDamage()
@@ -191,7 +194,11 @@ func (f *Loop) runStoreRecovery(
 		outcome.Recovered = damage.Recovered
 		outcome.KeptWrites = damage.KeptWrites
 		outcome.Empty = damage.Empty
-		outcome.LossUnknown = new(true)
+		if low.Sequence > damage.KeptWrites {
+			outcome.LostWrites = low.Sequence - damage.KeptWrites
+		} else {
+			outcome.LossUnknown = new(true)
+		}
 	}
 	if outcome.Recovered {
 		f.Log.Warn("an operator has recovered a region, and accepted the loss of rows",

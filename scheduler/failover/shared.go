@@ -44,9 +44,13 @@ func (p *planner) chooseOwner(region *storagepb.RegionRecord, among []metasrv.No
 		return plannedElection{}, false
 	}
 	node, _ := p.Registration(among[i])
+	low := p.logs.sharedWatermark(region)
+	reassign := &storagepb.AddReplica{
+		NodeId: uint64(among[i]), Incarnation: uint64(node.Incarnation), WatermarkEpoch: low.Epoch, WatermarkSequence: low.Sequence,
+	}
 	return plannedElection{node: observed.LeaderNode(region), newLeaderNode: among[i], change: &storagepb.RegionChange{
 		RegionId: region.GetRegionId(), LeaderEpoch: region.GetLeaderEpoch(), ConfVersion: region.GetConfVersion(),
-		Change: &storagepb.RegionChange_Reassign{Reassign: &storagepb.AddReplica{NodeId: uint64(among[i]), Incarnation: uint64(node.Incarnation)}},
+		Change: &storagepb.RegionChange_Reassign{Reassign: reassign},
 	}}, true
 }
 

@@ -98,7 +98,7 @@ func (c *Cluster) ElectionCondition(region *storagepb.RegionRecord) func(*storag
 		if !c.Tracker.HasReplica(node, id, replica) {
 			return router.Silent
 		}
-		if !r.GetInSync() || !watermark.IsSet(region) {
+		if !r.GetInSync() || !watermark.IsSet(region) || c.SharedStore(region) != 0 {
 			return found
 		}
 		switch report, _ := c.Tracker.Region(node, id, replica); {

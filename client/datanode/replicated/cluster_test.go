@@ -66,6 +66,8 @@ type cluster struct {
 	t      *testing.T
 	net    memnet.Net
 	member *server.Server
+	// firstConfig is the configuration with which simulateNewCluster has started the member.
+	firstConfig server.Config
 	// otherMembers has the client addresses of further members.
 	otherMembers []string
 	// nodesMu guards nodes for goroutines other than the test's.
@@ -132,7 +134,8 @@ func simulateNewCluster(t *testing.T, k kind, test func(t *testing.T, c *cluster
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{t: t}
 		c.run = k(c)
-		c.member = membertest.Start(t, c.memberConfig())
+		c.firstConfig = c.memberConfig()
+		c.member = membertest.Start(t, c.firstConfig)
 		c.runWithNodes(make([]string, 3), test)
 	})
 }

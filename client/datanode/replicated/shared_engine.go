@@ -105,12 +105,12 @@ func (e *objectEngine) emptyMachine(info shared.RegionInfo, isNew bool) memoryMa
 
 // Create stores the snapshot of an empty machine, with the schema that the region keeps for life.
 func (e *objectEngine) Create(ctx context.Context, info shared.RegionInfo) error {
-	return objectlog.Create(ctx, e.logConfig(info), func(w io.Writer) error { return e.writeEmptySnapshot(w, info) })
+	return objectlog.Create(ctx, e.logConfig(info), func(w io.Writer) error { return e.writeEmptySnapshot(w, info, 0) })
 }
 
-func (e *objectEngine) writeEmptySnapshot(w io.Writer, info shared.RegionInfo) error {
+func (e *objectEngine) writeEmptySnapshot(w io.Writer, info shared.RegionInfo, epoch uint64) error {
 	machine := e.emptyMachine(info, true)
-	header := &datanodepb.SnapshotHeader{Schema: info.Table.GetSchema()}
+	header := &datanodepb.SnapshotHeader{Epoch: epoch, Schema: info.Table.GetSchema()}
 	machine.setVersion(e.build.lowestVersion())
 	machine.setSchema(header.GetSchema())
 	err := encodeSnapshot(w, machine.describe(header), machine.writeTo)
@@ -123,7 +123,7 @@ func (e *objectEngine) newRegion(info shared.RegionInfo) (*sharedRegion, objectl
 		engine: e, info: info, checkpointing: semaphore.NewWeighted(1),
 		turn: make(chan struct{}, 1), queued: make(chan struct{}, 1), due: make(chan struct{}, 1),
 	}
-	return r, objectlog.Replay{Restore: r.restore, Apply: r.replay}
+	return r, objectlog.Replay{Restore: r.restore, Apply: r.replay, CheckEnd: r.checkEnd}
 }
 
 // follow returns a region without a state, and a follower of its log.
@@ -145,6 +145,7 @@ func (e *objectEngine) Open(ctx context.Context, info shared.RegionInfo) (_ *sha
 		r.log.Close()
 		return nil, errors.Join(err, r.machine.close())
 	}
+	r.storedSeq.Store(r.progress.applied.Seq)
 	r.storing, r.release = e.storeContext(ctx)
 	r.signalIfDue()
 	r.work.Go(func() { r.commitWrites(ctx) })
@@ -173,12 +174,15 @@ func (e *objectEngine) Recover(ctx context.Context, info shared.RegionInfo, task
 		return nil, err
 	}
 	found := &metasrvpb.StoreDamage{Cause: strings.ToValidUTF8(fmt.Sprintf("%.500s", damage.Cause), "?"), Empty: damage.LostCheckpoint}
-	write := func(w io.Writer) error { return e.writeEmptySnapshot(w, info) }
+	// The new state belongs to the next epoch, so that no earlier watermark applies to it.
+	nextEpoch := info.Epoch + 1
+	write := func(w io.Writer) error { return e.writeEmptySnapshot(w, info, nextEpoch) }
 	if !damage.LostCheckpoint {
 		if err := r.apply(r.unreplayed, nil); err != nil {
 			return nil, err
 		}
 		found.KeptWrites = r.progress.applied.Seq
+		r.progress.applied.Epoch = nextEpoch
 		write = func(w io.Writer) error { return encodeSnapshot(w, r.snapshotHeader(), r.machine.writeTo) }
 	}
 	if !task.GetAcceptDataLoss() || damage.LostCheckpoint && !task.GetRecreateEmpty() {

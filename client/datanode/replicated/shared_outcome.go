@@ -3,6 +3,7 @@ package replicated
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -27,6 +28,19 @@ func (r *sharedRegion) replay(data []byte) error {
 	previous := r.unreplayed
 	r.unreplayed = batch
 	return r.apply(previous, batch.GetOutcomes())
+}
+
+// checkEnd returns an error if the replay lacks entries that an earlier owner has reported.
+func (r *sharedRegion) checkEnd() error {
+	end := r.progress.applied
+	for _, e := range r.unreplayed.GetEntries() {
+		end.Epoch = e.GetEpoch()
+		end.Seq++
+	}
+	if low := r.info.Watermark; end.Seq < low.Seq && end.Epoch <= low.Epoch {
+		return fmt.Errorf("the log has %d writes, but the owner in epoch %d has stored %d", end.Seq, low.Epoch, low.Seq)
+	}
+	return nil
 }
 
 // finishReplay decides the last batch. It records the outcomes if the next owner might differ.

@@ -6,8 +6,6 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // keysIn returns the keys in a folder of the only region.
@@ -72,52 +70,6 @@ func TestOwnerRepairsARegionThatTheTargetCannotLoad(t *testing.T) {
 			})
 		})
 	}
-}
-
-func (c *sharedCluster) recoverRegion(request *metasrvpb.RecoverRegionsRequest) *metasrvpb.RegionRecovery {
-	c.t.Helper()
-	request.RegionIds = []uint64{uint64(c.firstRegion("t"))}
-	resp, err := c.Metasrv().Cluster().RecoverRegions(c.t.Context(), request)
-	c.must(err)
-	return resp.GetRegions()[0]
-}
-
-// loseWithOwner deletes objects, and kills the only process that has their content.
-func (c *sharedCluster) loseWithOwner(keys []string) {
-	c.must(c.store.Delete(c.t.Context(), keys))
-	owner, _ := c.owner()
-	c.kill(owner)
-	time.Sleep(15 * time.Second)
-}
-
-func TestRecoveryKeepsTheWritesBeforeAGap(t *testing.T) {
-	simulateShared(t, 1, func(t *testing.T, c *sharedCluster) {
-		c.count(6, nil)
-		time.Sleep(recordDelay)
-		keys := c.keysIn("log")
-		c.loseWithOwner(keys[len(keys)-4:][:1]) // three writes and their outcomes are at the end
-		if preview := c.recoverRegion(&metasrvpb.RecoverRegionsRequest{}); preview.GetRecovered() || preview.GetKeptWrites() != 3 {
-			t.Errorf("the preview is %v", preview)
-		}
-		if result := c.recoverRegion(&metasrvpb.RecoverRegionsRequest{AcceptDataLoss: true}); !result.GetRecovered() {
-			t.Errorf("the result is %v", result)
-		}
-		c.startWrite("4")()
-	})
-}
-
-func TestRecoveryWithoutACheckpointNeedsConsentToAnEmptyRegion(t *testing.T) {
-	simulateShared(t, 1, func(t *testing.T, c *sharedCluster) {
-		c.count(3, nil)
-		c.loseWithOwner(c.keysIn("checkpoint"))
-		if result := c.recoverRegion(&metasrvpb.RecoverRegionsRequest{AcceptDataLoss: true}); result.GetRecovered() {
-			t.Errorf("the result is %v", result)
-		}
-		if result := c.recoverRegion(&metasrvpb.RecoverRegionsRequest{AcceptDataLoss: true, RecreateEmpty: true}); !result.GetRecovered() {
-			t.Errorf("the result is %v", result)
-		}
-		c.startWrite("1")()
-	})
 }
 
 func TestSlowPreloadIsNotOvertakenByCheckpoints(t *testing.T) {

@@ -43,6 +43,8 @@ type sharedRegion struct {
 	// checkpointSeq and checkpointVersion are the last entry and the data version of the last
 	// checkpoint.
 	checkpointSeq, checkpointVersion atomic.Uint64
+	// storedSeq is the last entry that the log is known to have.
+	storedSeq atomic.Uint64
 
 	// The turn guards the fields up to mu. unreplayed is the last batch that an opening has read.
 	unreplayed *datanodepb.AppendRequest
@@ -67,6 +69,9 @@ type sharedRegion struct {
 
 // Size returns the bytes that the next owner would read.
 func (r *sharedRegion) Size() uint64 { return uint64(r.log.Bytes()) }
+
+// LogSequence returns the number of entries that the next owner must find.
+func (r *sharedRegion) LogSequence() uint64 { return r.storedSeq.Load() }
 
 func signal(c chan<- struct{}) {
 	select {
@@ -230,6 +235,7 @@ func (r *sharedRegion) store(ctx context.Context, entries []*datanodepb.Entry) e
 	if err := r.apply(batch, nil); err != nil {
 		return r.resign(err)
 	}
+	r.storedSeq.Store(r.progress.applied.Seq)
 	r.signalIfDue()
 	return nil
 }

@@ -6,14 +6,16 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/client/datanode"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // Engine opens regions of type R. Its methods run concurrently for different regions, and must
 // return soon after their context is done.
 //
-// If R has the method Size() uint64, these bytes are reported to metasrv. Size must not block, and
-// may run beside or after Close.
+// If R has the method Size() uint64, these bytes are reported to metasrv. If it has the method
+// LogSequence() uint64, that number of stored writes is reported, and later owners get it in
+// RegionInfo.Watermark. These methods must not block, and may run beside or after Close.
 type Engine[R any] interface {
 	// Open takes a region over. When it returns, no owner of a lower epoch may be able to change
 	// the region. It must fail if it meets a higher epoch. After an error, metasrv chooses another
@@ -102,6 +104,10 @@ type RegionInfo struct {
 	Prefix string
 	// Units is for load that the results of Node.Write and Node.Read don't count.
 	Units *client.ReplicaCounter
+	// Watermark is the last LogSequence that metasrv has of an earlier owner, with that owner's last
+	// epoch. It is zero if there is none. If the region has fewer writes, the store has lost objects,
+	// unless a recovery or an owner in a higher epoch has changed the region.
+	Watermark datanode.Position
 
 	// owner is nil unless the RegionInfo is for Engine.Open.
 	owner interface {

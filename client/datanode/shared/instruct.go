@@ -51,6 +51,7 @@ func (n *Node[R]) regionInfo(table *metasrvpb.Table, config *metasrvpb.RegionCon
 	if err == nil && (info.Epoch == 0 || owner == 0 || len(replicas) != 1 || replicas[0].GetReplicaId() != owner) {
 		return RegionInfo{}, metasrv.InvalidArgument("config", "must have a leader_epoch, and the leader as its only replica")
 	}
+	info.Watermark = datanode.Position{Epoch: config.GetWatermarkEpoch(), Seq: config.GetWatermarkSequence()}
 	return info, err
 }
 

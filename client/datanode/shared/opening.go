@@ -52,8 +52,8 @@ type opening[R any] struct {
 	opened, closed chan struct{}
 	region         R
 	requests       sync.WaitGroup
-	// size is the last result of the region's method Size.
-	size atomic.Uint64
+	// size and logSequence are the last results of the region's methods Size and LogSequence.
+	size, logSequence atomic.Uint64
 
 	// mu is locked after Node.mu. It orders the admission of requests and the end.
 	mu     sync.Mutex

@@ -67,9 +67,12 @@ func (o *opening[R]) stat() *metasrvpb.RegionStat {
 		SchemaVersion: o.table.GetSchema().GetVersion(), Demoted: released,
 	}
 	var sized interface{ Size() uint64 }
+	var logged interface{ LogSequence() uint64 }
 	if isClosed(o.opened) {
-		if stat.LogEpoch = o.info.Epoch; !isClosed(o.closed) && !o.isRetained() {
+		stat.LogEpoch = o.info.Epoch
+		if !isClosed(o.closed) && !o.isRetained() {
 			sized, _ = any(o.region).(interface{ Size() uint64 })
+			logged, _ = any(o.region).(interface{ LogSequence() uint64 })
 		}
 	}
 	if isClosed(o.ready) {
@@ -79,7 +82,13 @@ func (o *opening[R]) stat() *metasrvpb.RegionStat {
 	if sized != nil { // without o.mu, because the engine may resign under the lock that Size takes
 		o.size.Store(sized.Size())
 	}
+	if logged != nil {
+		o.logSequence.Store(logged.LogSequence())
+	}
 	stat.ApproximateSize = o.size.Load()
+	if stat.LogEpoch != 0 {
+		stat.LogSequence = o.logSequence.Load()
+	}
 	return stat
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client/datanode"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -70,6 +71,7 @@ func (n *Node[R]) recoverRegion(ctx context.Context, task *metasrvpb.StoreTask_R
 	if err := n.catalog.checkNotPurged(ctx, info.Region.Table()); err != nil {
 		return nil, err
 	}
+	info.Watermark = datanode.Position{Epoch: task.GetWatermarkEpoch(), Seq: task.GetWatermarkSequence()}
 	return recoverer.Recover(ctx, info, task)
 }
 

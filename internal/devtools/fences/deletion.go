@@ -15,7 +15,7 @@ var deletionChecks = []safetyCheck{
 	{
 		name:   "a replica below the low watermark is not promoted",
 		module: ".", file: "router/compare.go", pkg: "./server/regionsim", test: "TestTargetOfAMoveOnAnOldDiskDoesNotLead",
-		original: "if watermark.IsAbove(region, r) {", mutated: "if false && watermark.IsAbove(region, r) {",
+		original: "&& watermark.IsAbove(region, r) {", mutated: "&& false && watermark.IsAbove(region, r) {",
 	},
 	{
 		name:   "a new metasrv leader loads the watermarks",

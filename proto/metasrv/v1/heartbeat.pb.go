@@ -2789,8 +2789,12 @@ type RegionConfig struct {
 	MinInSyncReplicas uint32 `protobuf:"varint,9,opt,name=min_in_sync_replicas,json=minInSyncReplicas,proto3" json:"min_in_sync_replicas,omitempty"`
 	// min_in_sync_replicas is the table's own setting, not the cluster's default. For restores.
 	MinInSyncIsExplicit bool `protobuf:"varint,10,opt,name=min_in_sync_is_explicit,json=minInSyncIsExplicit,proto3" json:"min_in_sync_is_explicit,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// Only in OpenSharedRegions: the log_epoch and log_sequence that an earlier owner has reported. If
+	// the store has fewer writes, it has lost objects, and the node must not open the region.
+	WatermarkEpoch    uint64 `protobuf:"varint,11,opt,name=watermark_epoch,json=watermarkEpoch,proto3" json:"watermark_epoch,omitempty"`
+	WatermarkSequence uint64 `protobuf:"varint,12,opt,name=watermark_sequence,json=watermarkSequence,proto3" json:"watermark_sequence,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *RegionConfig) Reset() {
@@ -2891,6 +2895,20 @@ func (x *RegionConfig) GetMinInSyncIsExplicit() bool {
 		return x.MinInSyncIsExplicit
 	}
 	return false
+}
+
+func (x *RegionConfig) GetWatermarkEpoch() uint64 {
+	if x != nil {
+		return x.WatermarkEpoch
+	}
+	return 0
+}
+
+func (x *RegionConfig) GetWatermarkSequence() uint64 {
+	if x != nil {
+		return x.WatermarkSequence
+	}
+	return 0
 }
 
 // ReplicaConfig is a replica of a RegionConfig.
@@ -3032,8 +3050,8 @@ func (x *OpenRegion) GetConfig() *RegionConfig {
 
 // OpenSharedRegions makes a datanode the owner of regions in its shared store. The node reports each
 // region as a leader at once, and opens it when it has a lease for it. It opens a region at most once
-// in an epoch, and then reports that epoch as log_epoch. It must not create a region that the store
-// lacks.
+// in an epoch, and then reports that epoch as log_epoch. It may report the number of stored writes as
+// log_sequence. It must not create a region that the store lacks.
 type OpenSharedRegions struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Table *Table                 `protobuf:"bytes,1,opt,name=table,proto3" json:"table,omitempty"`
@@ -4227,7 +4245,7 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"set_schema\x18\n" +
 	" \x01(\v2\x15.metasrv.v1.SetSchemaH\x00R\tsetSchema\x12O\n" +
 	"\x13open_shared_regions\x18\v \x01(\v2\x1d.metasrv.v1.OpenSharedRegionsH\x00R\x11openSharedRegionsB\r\n" +
-	"\vinstruction\"\xb9\x03\n" +
+	"\vinstruction\"\x91\x04\n" +
 	"\fRegionConfig\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12!\n" +
 	"\fleader_epoch\x18\x02 \x01(\x04R\vleaderEpoch\x12!\n" +
@@ -4239,7 +4257,9 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x05forks\x18\b \x03(\v2\x10.metasrv.v1.ForkR\x05forks\x12/\n" +
 	"\x14min_in_sync_replicas\x18\t \x01(\rR\x11minInSyncReplicas\x124\n" +
 	"\x17min_in_sync_is_explicit\x18\n" +
-	" \x01(\bR\x13minInSyncIsExplicit\"\xa3\x01\n" +
+	" \x01(\bR\x13minInSyncIsExplicit\x12'\n" +
+	"\x0fwatermark_epoch\x18\v \x01(\x04R\x0ewatermarkEpoch\x12-\n" +
+	"\x12watermark_sequence\x18\f \x01(\x04R\x11watermarkSequence\"\xa3\x01\n" +
 	"\rReplicaConfig\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12$\n" +

@@ -606,8 +606,11 @@ type StoreTask_RecoverRegion struct {
 	AcceptDataLoss bool `protobuf:"varint,4,opt,name=accept_data_loss,json=acceptDataLoss,proto3" json:"accept_data_loss,omitempty"`
 	// With accept_data_loss, the node replaces a region whose checkpoint is lost by an empty one.
 	RecreateEmpty bool `protobuf:"varint,5,opt,name=recreate_empty,json=recreateEmpty,proto3" json:"recreate_empty,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// As in RegionConfig.
+	WatermarkEpoch    uint64 `protobuf:"varint,6,opt,name=watermark_epoch,json=watermarkEpoch,proto3" json:"watermark_epoch,omitempty"`
+	WatermarkSequence uint64 `protobuf:"varint,7,opt,name=watermark_sequence,json=watermarkSequence,proto3" json:"watermark_sequence,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *StoreTask_RecoverRegion) Reset() {
@@ -675,12 +678,26 @@ func (x *StoreTask_RecoverRegion) GetRecreateEmpty() bool {
 	return false
 }
 
+func (x *StoreTask_RecoverRegion) GetWatermarkEpoch() uint64 {
+	if x != nil {
+		return x.WatermarkEpoch
+	}
+	return 0
+}
+
+func (x *StoreTask_RecoverRegion) GetWatermarkSequence() uint64 {
+	if x != nil {
+		return x.WatermarkSequence
+	}
+	return 0
+}
+
 var File_metasrv_v1_shared_store_proto protoreflect.FileDescriptor
 
 const file_metasrv_v1_shared_store_proto_rawDesc = "" +
 	"\n" +
 	"\x1dmetasrv/v1/shared_store.proto\x12\n" +
-	"metasrv.v1\x1a\x16metasrv/v1/table.proto\"\x8b\a\n" +
+	"metasrv.v1\x1a\x16metasrv/v1/table.proto\"\xe3\a\n" +
 	"\tStoreTask\x12C\n" +
 	"\vpurge_table\x18\x01 \x01(\v2 .metasrv.v1.StoreTask.PurgeTableH\x00R\n" +
 	"purgeTable\x12C\n" +
@@ -702,13 +719,15 @@ const file_metasrv_v1_shared_store_proto_rawDesc = "" +
 	"\rPreloadRegion\x12'\n" +
 	"\x05table\x18\x01 \x01(\v2\x11.metasrv.v1.TableR\x05table\x12\x1b\n" +
 	"\tregion_id\x18\x02 \x01(\x04R\bregionId\x12!\n" +
-	"\fleader_epoch\x18\x03 \x01(\x04R\vleaderEpoch\x1a\xc9\x01\n" +
+	"\fleader_epoch\x18\x03 \x01(\x04R\vleaderEpoch\x1a\xa1\x02\n" +
 	"\rRecoverRegion\x12'\n" +
 	"\x05table\x18\x01 \x01(\v2\x11.metasrv.v1.TableR\x05table\x12\x1b\n" +
 	"\tregion_id\x18\x02 \x01(\x04R\bregionId\x12!\n" +
 	"\fleader_epoch\x18\x03 \x01(\x04R\vleaderEpoch\x12(\n" +
 	"\x10accept_data_loss\x18\x04 \x01(\bR\x0eacceptDataLoss\x12%\n" +
-	"\x0erecreate_empty\x18\x05 \x01(\bR\rrecreateEmptyB\x06\n" +
+	"\x0erecreate_empty\x18\x05 \x01(\bR\rrecreateEmpty\x12'\n" +
+	"\x0fwatermark_epoch\x18\x06 \x01(\x04R\x0ewatermarkEpoch\x12-\n" +
+	"\x12watermark_sequence\x18\a \x01(\x04R\x11watermarkSequenceB\x06\n" +
 	"\x04task\"\xeb\x01\n" +
 	"\x0fStoreTaskResult\x12)\n" +
 	"\x04task\x18\x01 \x01(\v2\x15.metasrv.v1.StoreTaskR\x04task\x12\x14\n" +

@@ -162,8 +162,11 @@ func printSharedRecoveries(w *output.Printer, regions []*metasrvpb.RegionRecover
 	g := output.NewGrid(w, "REGION", "KEPT WRITES", "LOST WRITES")
 	for _, r := range regions {
 		lost := "all from the first missing or damaged object on"
-		if r.Empty {
+		switch {
+		case r.Empty:
 			lost = "all"
+		case r.LostWrites > 0:
+			lost = fmt.Sprintf("%d or more", r.LostWrites)
 		}
 		g.Row(metasrv.RegionID(r.RegionId).String(), strconv.FormatUint(r.KeptWrites, 10), lost)
 	}

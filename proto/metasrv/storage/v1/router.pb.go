@@ -300,7 +300,8 @@ type RegionRecord struct {
 	// Since cluster version 4.
 	Lineage *v1.Lineage `protobuf:"bytes,9,opt,name=lineage,proto3" json:"lineage,omitempty"`
 	// The low watermark: a log position that all in-sync replicas had when a replica was last removed.
-	// A replica with a shorter log doesn't lead. Since cluster version 5.
+	// A replica with a shorter log doesn't lead. Since cluster version 5. In a shared store, it is the
+	// last report of an earlier owner, and the next owner checks it. Since cluster version 6.
 	WatermarkEpoch    uint64 `protobuf:"varint,10,opt,name=watermark_epoch,json=watermarkEpoch,proto3" json:"watermark_epoch,omitempty"`
 	WatermarkSequence uint64 `protobuf:"varint,11,opt,name=watermark_sequence,json=watermarkSequence,proto3" json:"watermark_sequence,omitempty"`
 	// The last epoch whose election has given up acknowledged writes. The watermarks that replicas
@@ -1939,9 +1940,12 @@ type AddReplica struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	NodeId uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// Incarnation that the node must still have.
-	Incarnation   uint64 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Incarnation uint64 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// In a reassignment, raises the low watermark of RegionRecord. Needs cluster version 6.
+	WatermarkEpoch    uint64 `protobuf:"varint,3,opt,name=watermark_epoch,json=watermarkEpoch,proto3" json:"watermark_epoch,omitempty"`
+	WatermarkSequence uint64 `protobuf:"varint,4,opt,name=watermark_sequence,json=watermarkSequence,proto3" json:"watermark_sequence,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *AddReplica) Reset() {
@@ -1984,6 +1988,20 @@ func (x *AddReplica) GetNodeId() uint64 {
 func (x *AddReplica) GetIncarnation() uint64 {
 	if x != nil {
 		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *AddReplica) GetWatermarkEpoch() uint64 {
+	if x != nil {
+		return x.WatermarkEpoch
+	}
+	return 0
+}
+
+func (x *AddReplica) GetWatermarkSequence() uint64 {
+	if x != nil {
+		return x.WatermarkSequence
 	}
 	return 0
 }
@@ -2734,11 +2752,13 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\vreplica_ids\x18\x01 \x03(\x04R\n" +
 	"replicaIds\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12$\n" +
-	"\x04fork\x18\x03 \x01(\v2\x10.metasrv.v1.ForkR\x04fork\"G\n" +
+	"\x04fork\x18\x03 \x01(\v2\x10.metasrv.v1.ForkR\x04fork\"\x9f\x01\n" +
 	"\n" +
 	"AddReplica\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12 \n" +
-	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\x86\x01\n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12'\n" +
+	"\x0fwatermark_epoch\x18\x03 \x01(\x04R\x0ewatermarkEpoch\x12-\n" +
+	"\x12watermark_sequence\x18\x04 \x01(\x04R\x11watermarkSequence\"\x86\x01\n" +
 	"\rRemoveReplica\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12'\n" +
