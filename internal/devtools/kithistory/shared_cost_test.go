@@ -15,6 +15,7 @@ import (
 
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/metasrv/metasrv/internal/devtools/kitcluster"
 )
@@ -29,6 +30,10 @@ const (
 	costKeys       = 100_000
 	costStoreDelay = 30 * time.Millisecond
 	costInterval   = 100 * time.Millisecond
+
+	// A small region takes a checkpoint when its log has grown by checkpointLogBytes.
+	checkpointLogBytes = 4 << 20
+	agingWriters       = 1000
 )
 
 var costTime = flag.Duration("cost-time", 0, "how long each measurement of BenchmarkSharedCost with batching takes")
@@ -37,10 +42,14 @@ var costTime = flag.Duration("cost-time", 0, "how long each measurement of Bench
 type bill struct {
 	dollars       float64
 	uploadedBytes int
+	checkpoints   int
 }
 
 func (b *bill) add(r *http.Request, bodyBytes int) {
 	b.uploadedBytes += bodyBytes
+	if r.Method == http.MethodPut && strings.Contains(r.URL.Path, "/checkpoint/") {
+		b.checkpoints++
+	}
 	if r.Method == http.MethodPut || r.URL.Query().Has("list-type") {
 		b.dollars += putOrListPrice
 	} else if r.Method == http.MethodGet {
@@ -54,6 +63,7 @@ func (r *sharedRun) takeBill() (total bill) {
 		p.mu.Lock()
 		total.dollars += p.bill.dollars
 		total.uploadedBytes += p.bill.uploadedBytes
+		total.checkpoints += p.bill.checkpoints
 		p.bill = bill{}
 		p.mu.Unlock()
 	}
@@ -104,6 +114,39 @@ func (r *sharedRun) writeValue(b *testing.B, key string) {
 	}
 }
 
+// ageRegions gives the regions all their rows, and logs of all lengths up to a checkpoint. So their
+// checkpoints fall due as often as after weeks of this load.
+func (r *sharedRun) ageRegions(b *testing.B) {
+	var writes errgroup.Group
+	writes.SetLimit(agingWriters)
+	for key := range costKeys {
+		writes.Go(func() error {
+			_, err := r.Client.Write(b.Context(), kitcluster.Table, fmt.Sprint(key), make([]byte, benchValueBytes))
+			return err
+		})
+	}
+	must(b, writes.Wait())
+	var keys []string
+	for node := range kitcluster.Size {
+		led, err := r.KeysLedBy(b.Context(), node, "aged-")
+		must(b, err)
+		keys = append(keys, led...)
+	}
+	writes.SetLimit(agingWriters / 100)
+	for i, key := range keys {
+		writes.Go(func() error {
+			// The last write leaves the snapshot as small as it was.
+			for _, size := range []int{checkpointLogBytes * i / len(keys), 1} {
+				if _, err := r.Client.Write(b.Context(), kitcluster.Table, key, make([]byte, size+1)); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	must(b, writes.Wait())
+}
+
 // BenchmarkSharedCost measures a fixed time, so it needs -benchtime 1x.
 func BenchmarkSharedCost(b *testing.B) {
 	const idleTime = 30 * time.Second
@@ -120,8 +163,12 @@ func BenchmarkSharedCost(b *testing.B) {
 				if interval == 0 {
 					d /= 10 // its requests have no period of minutes
 				}
+				r.ageRegions(b)
+				time.Sleep(5 * time.Second) // its checkpoints end
+				r.takeBill()
 				times := r.writeAtRandomTimes(b, d)
 				total := r.takeBill()
+				b.ReportMetric(float64(total.checkpoints), "checkpoints")
 				b.ReportMetric(total.dollars*float64(month/d), "$/month")
 				b.ReportMetric(float64(total.uploadedBytes)/float64(len(times)*benchValueBytes), "uploaded/written")
 				for _, percent := range []int{50, 99} {
