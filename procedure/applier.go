@@ -83,6 +83,9 @@ func minVersionForStep(cmd *storagepb.StepProcedure) uint32 {
 	if cmd.GetChange().GetElect().GetLogEnd() != nil {
 		return epochStartsMinVersion
 	}
+	if watermark.IsSet(cmd.GetChange().GetReassign()) {
+		return watermark.SharedMinVersion
+	}
 	if watermark.NeedsMinVersion(cmd.GetChange()) {
 		return watermark.MinVersion
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat/succession"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -41,6 +42,8 @@ type View struct {
 	LeaseOver bool
 	// RaisesWatermark is true if the removal of a replica raises the low watermark of the region.
 	RaisesWatermark bool
+	// SharedWatermark returns the low watermark for the next owner of a shared region. It may be nil.
+	SharedWatermark func() succession.LogPosition
 	// RecordsEpochStarts is true if an election may name the log of its replica.
 	RecordsEpochStarts bool
 	// Limits holds the step timeouts.

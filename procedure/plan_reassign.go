@@ -36,9 +36,13 @@ func (p planContext) planReassignment() Decision {
 	case !p.hasLeaderStopped():
 		return waitFor("the owner to close the region, at the latest when its lease ends")
 	}
-	return p.advanceToOpening(&storagepb.RegionChange{
-		Change: &storagepb.RegionChange_Reassign{Reassign: &storagepb.AddReplica{NodeId: uint64(target), Incarnation: uint64(node.Incarnation)}},
-	})
+	reassign := &storagepb.AddReplica{NodeId: uint64(target), Incarnation: uint64(node.Incarnation)}
+	if p.view.SharedWatermark != nil {
+		low := p.view.SharedWatermark()
+		reassign.WatermarkEpoch = low.Epoch
+		reassign.WatermarkSequence = low.Sequence
+	}
+	return p.advanceToOpening(&storagepb.RegionChange{Change: &storagepb.RegionChange_Reassign{Reassign: reassign}})
 }
 
 // awaitPreload waits in step CATCH_UP. It sets no timeout, because a load may need any time.

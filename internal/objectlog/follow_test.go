@@ -52,8 +52,8 @@ func TestMarkEndShowsTheLossOfTheLastBatch(t *testing.T) {
 // replayOfAtLeast returns a Replay that knows that the log had the given number of batches.
 func (s *state) replayOfAtLeast(batches int) Replay {
 	replay := s.replay()
-	replay.CheckEnd = func() error {
-		if len(s.batches) < batches {
+	replay.CheckEnd = func(rest [][]byte) error {
+		if len(s.batches)+len(rest) < batches {
 			return errors.New("too few batches")
 		}
 		return nil

@@ -19,6 +19,8 @@ const (
 	nodeLogFolder = "nodes/"
 	// retiredName marks a node log whose segments may be deleted.
 	retiredName = "retired"
+	// wantedFolder has an object for each link whose opener has missed segments.
+	wantedFolder = "wanted/"
 	// headerNumber is the number of a segment that only shows that its node log exists.
 	headerNumber = 0
 

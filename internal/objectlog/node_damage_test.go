@@ -3,8 +3,10 @@ package objectlog
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -53,15 +55,71 @@ func TestLostSegmentFailsTheOpeningUntilItIsBack(t *testing.T) {
 	})
 }
 
-func TestLostLastSegmentFailsTheOpening(t *testing.T) {
+const otherTable = "1/20/"
+
+// loseLastSegment fills a node log, kills its process, and deletes the segment with "c". It returns
+// after three openings have failed.
+func loseLastSegment(t *testing.T, store *storetest.Memory, p, other *process) (putBack func()) {
+	p.write(otherTable+"0/", "x", "y")
+	p.write(testPrefix, "a", "b", "c")
+	p.kill()
+	key := slices.Max(store.Keys(nodeLogsKey))
+	create := loseObject(t, store, key)
+	for epoch := uint64(2); epoch <= 4; epoch++ {
+		if _, err := Open(t.Context(), other.config(testPrefix), epoch, new(state).replayOfAtLeast(3)); !errors.Is(err, ErrDamaged) {
+			t.Errorf("epoch %d: got %v", epoch, err)
+		}
+	}
+	return func() {
+		must(t, store.Delete(t.Context(), []string{key})) // the seal
+		create()
+		time.Sleep(2 * contentLifetime)
+	}
+}
+
+func TestLostLastSegmentCanBePutBackAfterASweep(t *testing.T) {
 	simulateNodes(t, func(t *testing.T, store *storetest.Memory, p, other *process) {
-		p.write(testPrefix, "a", "b", "c")
+		putBack := loseLastSegment(t, store, p, other)
+		time.Sleep(4 * defaultMaxAge)
+		putBack()
+		other.wantOpening(testPrefix, 5, "a", "b", "c")
+		time.Sleep(4 * defaultMaxAge)
+		if left := slices.DeleteFunc(store.Keys(nodeLogsKey), func(key string) bool { return !strings.Contains(key, wantedFolder) }); len(left) > 0 {
+			t.Errorf("%v are left", left)
+		}
+	})
+}
+
+func TestPurgeWaitsForTheLostSegmentOfAnotherTable(t *testing.T) {
+	simulateNodes(t, func(t *testing.T, store *storetest.Memory, p, other *process) {
+		putBack := loseLastSegment(t, store, p, other)
+		if err := other.purge(otherTable); !errors.Is(err, ErrDamaged) {
+			t.Errorf("got %v", err)
+		}
+		putBack()
+		other.wantOpening(testPrefix, 5, "a", "b", "c")
+		must(t, other.purge(otherTable))
+	})
+}
+
+func TestRepeatedOpeningsOfADamagedLogLeaveOneFence(t *testing.T) {
+	simulateNodes(t, func(t *testing.T, store *storetest.Memory, p, other *process) {
+		loseLastSegment(t, store, p, other)
+		if keys := store.Keys(testPrefix + logFolder); len(keys) != 3 {
+			t.Errorf("the log has %v, want a fence, the link and a fence", keys)
+		}
+	})
+}
+
+func TestErrorNamesALostFlush(t *testing.T) {
+	simulateNodes(t, func(t *testing.T, store *storetest.Memory, p, other *process) {
+		p.write(testPrefix, "a", "b")
+		time.Sleep(2 * defaultMaxAge)
 		p.kill()
-		loseObject(t, store, slices.Max(store.Keys(nodeLogsKey)))
-		for epoch := uint64(2); epoch <= 3; epoch++ {
-			if _, err := Open(t.Context(), other.config(testPrefix), epoch, new(state).replayOfAtLeast(3)); !errors.Is(err, ErrDamaged) {
-				t.Errorf("epoch %d: got %v", epoch, err)
-			}
+		flush := slices.Max(store.Keys(testPrefix + logFolder))
+		loseObject(t, store, flush)
+		if _, err := Open(t.Context(), other.config(testPrefix), 2, new(state).replay()); !strings.Contains(fmt.Sprint(err), flush) {
+			t.Errorf("got %v, want the name %s", err, flush)
 		}
 	})
 }

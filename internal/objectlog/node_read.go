@@ -95,7 +95,11 @@ func (n *Node) linkedBatches(ctx context.Context, region objects, to link) ([][]
 	}
 	key := recordKey{n.relative(region.prefix), to.position}
 	if !c.retired || c.links[key] == nil {
-		return c.batchesOf(key)
+		batches, err := c.batchesOf(key)
+		if c.headless { // its writer may have deleted it after a flush that is lost
+			err = fmt.Errorf("%w; or the store lacks %s", err, region.describeObjectsAfter(to.position))
+		}
+		return batches, err
 	}
 	spill, err := region.readListed(ctx, spillName(to.position))
 	if err != nil {

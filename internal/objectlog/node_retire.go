@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
 	"strconv"
 	"strings"
 	"sync"
@@ -59,7 +60,7 @@ func (n *Node) sweepRegularly(ctx context.Context) {
 }
 
 // retire deletes the segments of any node log. Each region that still needs its batches gets them
-// as a spill. A node log with a gap stays, so that an operator can put the objects back. With
+// as a spill. A node log with lost segments stays, so that an operator can put them back. With
 // force, it stays only for a region that is known to need them.
 func (n *Node) retire(ctx context.Context, id uint64, force bool) error {
 	log := n.objectsOf(id)
@@ -70,6 +71,9 @@ func (n *Node) retire(ctx context.Context, id uint64, force bool) error {
 	case c.damage != nil && !c.retired && !c.headless && !force:
 		return fmt.Errorf("delete %s when all regions are open: %w", log.prefix, c.damage)
 	case !c.retired:
+		if err := n.releaseWanted(ctx, log); err != nil {
+			return err
+		}
 		mark, err := n.spillAll(ctx, c)
 		if err == nil && !c.headless { // without a header, each reader finds the damage anyway
 			err = log.ensure(ctx, retiredName, object{author: newAuthor(0), payload: mark})
@@ -79,6 +83,40 @@ func (n *Node) retire(ctx context.Context, id uint64, force bool) error {
 		}
 	}
 	return log.deleteIf(ctx, logFolder, func(o shared.Object) bool { return o.Size != fenceBytes })
+}
+
+// keepForRepair keeps a node log from being retired while a region waits for its lost segments.
+func (n *Node) keepForRepair(ctx context.Context, region objects, to link) error {
+	c, err := n.cachedContent(ctx, to.nodeLog)
+	if err != nil || c.retired || c.headless {
+		return err
+	}
+	name := fmt.Sprintf("%s%s%d", wantedFolder, n.relative(region.prefix), to.position)
+	return n.objectsOf(to.nodeLog).ensure(ctx, name, object{author: newAuthor(0)})
+}
+
+// releaseWanted deletes the objects of keepForRepair. It fails while one of their regions waits.
+func (n *Node) releaseWanted(ctx context.Context, log objects) error {
+	listed, err := shared.ListAll(ctx, log.store, log.prefix+wantedFolder, "")
+	if err != nil {
+		return err
+	}
+	for _, o := range listed {
+		region, name := path.Split(strings.TrimPrefix(o.Key, log.prefix+wantedFolder))
+		position, err := strconv.ParseUint(name, 10, 64)
+		if err != nil {
+			continue
+		}
+		if needed, err := n.isNeeded(ctx, recordKey{region, position}); err != nil {
+			return err
+		} else if needed {
+			return fmt.Errorf("%w: the region %s waits for lost objects of %s", ErrDamaged, n.region(region).prefix, log.prefix)
+		}
+		if err := log.store.Delete(ctx, []string{o.Key}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // spillAll stores the spills that regions need, and returns the payload of the mark.

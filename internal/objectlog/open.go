@@ -29,9 +29,9 @@ type Replay struct {
 	Restore func(snapshot io.Reader) error
 	// Apply executes the next batch. It may keep batch.
 	Apply func(batch []byte) error
-	// CheckEnd returns an error if the caller knows of more batches than it has got. The log alone
-	// can't show that its last objects are lost. It may be nil.
-	CheckEnd func() error
+	// CheckEnd returns an error if the caller knows of more batches than it has got, and than rest
+	// has. The log alone can't show that its last objects are lost. It may be nil.
+	CheckEnd func(rest [][]byte) error
 }
 
 // Follower replays a log that may have a writer. Its calls must not overlap.
@@ -184,7 +184,9 @@ func (f *Follower) replayAndFence(ctx context.Context) error {
 		if err := f.replayLog(ctx); err != nil {
 			return err
 		}
-		if err := f.checkOwnEnd(); err != nil { // before the fence takes the number of a lost object
+		if err := f.checkBeforeFence(ctx); errors.Is(err, errLogHasGrown) {
+			continue
+		} else if err != nil {
 			return err
 		}
 		switch err := l.appendObject(ctx, object{author: l.self}); {
@@ -195,24 +197,6 @@ func (f *Follower) replayAndFence(ctx context.Context) error {
 			return err
 		}
 	}
-}
-
-// checkOwnEnd returns ErrDamaged if a log without a link has lost its last objects.
-func (f *Follower) checkOwnEnd() error {
-	if f.link.nodeLog != 0 {
-		return nil
-	}
-	return f.checkEnd(fmt.Sprintf("the objects from %s%s on", f.log.prefix, logName(f.log.end+1)))
-}
-
-func (f *Follower) checkEnd(objects string) error {
-	if f.replay.CheckEnd == nil {
-		return nil
-	}
-	if err := f.replay.CheckEnd(); err != nil {
-		return fmt.Errorf("%w: %s are missing: %w", ErrDamaged, objects, err)
-	}
-	return nil
 }
 
 // replayLog applies the log objects after log.end. It reads up to the last listed number, so that
@@ -267,36 +251,4 @@ func (f *Follower) apply(batches [][]byte) error {
 		}
 	}
 	return nil
-}
-
-// replayLinked applies the batches that the linked node log has for the region. After ErrDamaged,
-// it has applied the batches before the damage.
-func (f *Follower) replayLinked(ctx context.Context) ([][]byte, error) {
-	if f.log.node == nil {
-		return nil, errors.New("the log links to a node log, which this program doesn't read")
-	}
-	batches, err := f.log.node.linkedBatches(ctx, f.log.objects, f.link)
-	if applyErr := f.apply(batches); applyErr != nil {
-		return nil, fmt.Errorf("apply node log %016x: %w", f.link.nodeLog, applyErr)
-	}
-	if err != nil {
-		return batches, err
-	}
-	segments := f.log.node.objectsOf(f.link.nodeLog).prefix + logFolder
-	return batches, f.checkEnd(fmt.Sprintf("the newest objects in %s or %s%s", segments, f.log.prefix, logFolder))
-}
-
-// adoptLinked copies the linked batches into the region's own log. That also fails a slow opener,
-// which may have read the node log during its deletion.
-func (f *Follower) adoptLinked(ctx context.Context) error {
-	batches, err := f.replayLinked(ctx)
-	if errors.Is(err, ErrDamaged) {
-		if later, _ := f.log.list(ctx, logFolder, logName(f.log.end)); later.found {
-			return ErrFenced // a later opener has made the missing objects unnecessary
-		}
-	}
-	if err != nil {
-		return err
-	}
-	return f.log.exclusively(ctx, func() error { return f.log.flush(ctx, batches, len(batches) > 0) })
 }

@@ -7,8 +7,8 @@ import (
 	"io"
 )
 
-// salvageDistance is the number of positions that a salvage skips. Nobody knows how long the log was,
-// and an object that is put back or arrives late must lie below the new checkpoint.
+// salvageDistance is the number of positions that a salvage skips. Nobody knows how long the log
+// was, and an object that is put back or arrives late must lie below the new checkpoint.
 const salvageDistance = 1 << 32
 
 // Damage describes a log with a missing or damaged object.
@@ -37,7 +37,7 @@ func Examine(ctx context.Context, cfg Config, replay Replay) (*Damage, error) {
 		damage.last = max(damage.last, listed.last)
 	}
 	err := f.CatchUp(ctx)
-	if err == nil {
+	if err == nil && f.link.nodeLog == 0 {
 		err = f.checkOwnEnd()
 	}
 	if (err == nil || errors.Is(err, errBarrier)) && f.link.nodeLog != 0 {

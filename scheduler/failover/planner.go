@@ -21,7 +21,6 @@ type planner struct {
 	// statuses lists all registered nodes.
 	statuses []heartbeat.NodeStatus
 	elector  *scheduler.Elector
-	logs     *knownLogs
 	// halted is true while no region may go to another node.
 	halted bool
 }
@@ -37,7 +36,7 @@ func (f *Loop) newPlanner(ctx context.Context, view state.View, now time.Time) (
 	if err != nil {
 		return nil, err
 	}
-	return &planner{Cluster: seen, statuses: statuses, elector: scheduler.NewElector(placed.Loads(statuses)), logs: newKnownLogs(seen)}, nil
+	return &planner{Cluster: seen, statuses: statuses, elector: scheduler.NewElector(placed.Loads(statuses))}, nil
 }
 
 // planElection chooses the region's next leader and returns the planned election. If no replica can

@@ -168,7 +168,6 @@ func (f *Loop) Recover(ctx context.Context, req *metasrvpb.RecoverRegionsRequest
 // nil unless regions may be recreated.
 func (f *Loop) planRecoveries(ids []uint64, empty *recreator) ([]recovery, error) {
 	c, plans := observed.New(f.View(), f.Tracker, nil, time.Now()), make([]recovery, len(ids))
-	logs := newKnownLogs(c)
 	for i, id := range ids {
 		region, err := c.Region(metasrv.RegionID(id))
 		if region == nil {
@@ -180,7 +179,7 @@ func (f *Loop) planRecoveries(ids []uint64, empty *recreator) ([]recovery, error
 		if plans[i].election.change == nil {
 			continue
 		}
-		if err := logs.countLoss(region, plans[i].survivor, plans[i].outcome); err != nil {
+		if err := countLoss(c, region, plans[i].survivor, plans[i].outcome); err != nil {
 			return nil, err
 		}
 	}

@@ -139,7 +139,7 @@ func (f *Loop) tryStoreRecovery(
 		outcome.Refusal = fmt.Sprintf("node %d may still serve or open it. Try again when its opening has failed; see: metactl region get %s", node, id)
 		return 0, true, nil
 	default:
-		err = f.runStoreRecovery(ctx, req, region, newKnownLogs(c).sharedWatermark(region), examiner, outcome)
+		err = f.runStoreRecovery(ctx, req, region, c.SharedWatermark(region), examiner, outcome)
 	}
 	if outcome.Recovered {
 		return region.LeaderEpoch, false, err

@@ -44,7 +44,7 @@ func (p *planner) chooseOwner(region *storagepb.RegionRecord, among []metasrv.No
 		return plannedElection{}, false
 	}
 	node, _ := p.Registration(among[i])
-	low := p.logs.sharedWatermark(region)
+	low := p.SharedWatermark(region)
 	reassign := &storagepb.AddReplica{
 		NodeId: uint64(among[i]), Incarnation: uint64(node.Incarnation), WatermarkEpoch: low.Epoch, WatermarkSequence: low.Sequence,
 	}

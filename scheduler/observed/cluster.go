@@ -7,6 +7,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/heartbeat/succession"
 	"github.com/metasrv/metasrv/internal/nodehealth"
 	"github.com/metasrv/metasrv/internal/statehash"
 	"github.com/metasrv/metasrv/procedure"
@@ -50,6 +51,8 @@ type Cluster struct {
 	needs tableNeeds
 	// storeNodes caches StoreNodes.
 	storeNodes map[metasrv.StoreID][]heartbeat.NodeStatus
+	// logEnds caches what LogEnd has read.
+	logEnds map[metasrv.NodeID]map[metasrv.ReplicaID]succession.LogPosition
 }
 
 // nodeData is what a Cluster knows about the nodes. The copies that With makes share it.

@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -27,6 +28,20 @@ type openRegion struct {
 	writes      []byte
 	checkpoints sync.WaitGroup
 	ctx         context.Context
+	// storedWrites is the number of writes, once the region is open.
+	storedWrites atomic.Uint64
+}
+
+func (r *openRegion) countWrites() uint64 { return uint64(len(r.writes) / 8) }
+
+func (r *openRegion) LogSequence() uint64 { return r.storedWrites.Load() }
+
+// checkEnd must never fail, because the store loses no object.
+func (r *openRegion) checkEnd(rest [][]byte) error {
+	if writes := r.countWrites() + uint64(len(rest)); writes < r.info.Watermark.Seq {
+		return fmt.Errorf("%d writes are below the watermark %v", writes, r.info.Watermark)
+	}
+	return nil
 }
 
 func (p *sharedProcess) logConfig(info shared.RegionInfo) objectlog.Config {
@@ -49,6 +64,7 @@ func (p *sharedProcess) Open(ctx context.Context, info shared.RegionInfo) (_ *op
 	r.info = info
 	r.ctx = context.WithValue(ctx, mayDelete{}, true)
 	r.log, err = r.follower.Open(ctx, info.Epoch)
+	r.storedWrites.Store(r.countWrites())
 	p.n.c.checkOpening(p.n, info, slices.Clone(r.writes), err)
 	return r, err
 }
@@ -74,6 +90,7 @@ func (p *sharedProcess) takePreloaded(info shared.RegionInfo) (r *openRegion) {
 			r.writes = append(r.writes, batch...)
 			return nil
 		},
+		CheckEnd: r.checkEnd,
 	})
 	return r
 }
@@ -143,6 +160,7 @@ func (r *openRegion) write(ctx context.Context, g *sharedRegion, id uint64) (int
 			return err
 		}
 		r.writes = append(r.writes, batch...)
+		r.storedWrites.Store(r.countWrites())
 		g.acknowledge(r.info.Epoch, id)
 		if r.log.CheckpointDue() && r.log.Unlink(r.ctx) == nil {
 			r.startCheckpoint(g)

@@ -76,6 +76,35 @@ func TestSharedRegionWithoutCheckpointNeedsRecreateEmpty(t *testing.T) {
 	})
 }
 
+func TestNextOwnerGetsTheLastReportedWrites(t *testing.T) {
+	for name, replace := range map[string]func(c *scenario, g *sharedRegion){
+		"failover": func(_ *scenario, g *sharedRegion) { g.node().kill() },
+		"move":     func(c *scenario, g *sharedRegion) { c.run(transfer(uint64(g.id), 0)) },
+		"move from a dead owner": func(c *scenario, g *sharedRegion) {
+			c.configure(beginMaintenance("no failover"))
+			g.node().kill()
+			c.run(transfer(uint64(g.id), 0))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runScenario(t, 0, neverDown, func(t *testing.T, c *scenario) {
+				c.joinShared(2)
+				g := c.sharedTable("t", 1)[0]
+				c.awaitSharedWrites()
+				var written, watermark int
+				c.locked(func() { written = len(g.acknowledged) })
+				time.Sleep(2 * interval)
+				replace(c, g)
+				c.awaitSharedWrites()
+				c.locked(func() { watermark = int(g.watermark) })
+				if written == 0 || watermark < written {
+					t.Errorf("the watermark is %d after %d writes", watermark, written)
+				}
+			})
+		})
+	}
+}
+
 func TestIntactSharedRegionIsNotRecovered(t *testing.T) {
 	runScenario(t, 0, defaults, func(t *testing.T, c *scenario) {
 		g := c.damagedSharedRegion(nil)

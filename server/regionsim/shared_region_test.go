@@ -47,6 +47,8 @@ type sharedRegion struct {
 	// epoch is that of the latest opening, and replayed has the writes that it found.
 	epoch    uint64
 	replayed map[uint64]bool
+	// watermark is the number of writes that the latest opening had to find.
+	watermark uint64
 	// openedIn has the epochs in which a process has tried to open the region.
 	openedIn []uint64
 	// mayBeLost says that a restore need not bring the table back. See markUnopenedTables.
@@ -213,6 +215,7 @@ func (c *cluster) checkOpening(n *sharedNode, info shared.RegionInfo, writes []b
 		return
 	}
 	g.epoch, g.replayed = info.Epoch, map[uint64]bool{}
+	g.watermark = info.Watermark.Seq
 	for id := range slices.Chunk(writes, 8) {
 		g.replayed[binary.BigEndian.Uint64(id)] = true
 	}

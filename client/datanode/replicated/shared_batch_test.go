@@ -14,8 +14,10 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/frontend"
+	"github.com/metasrv/metasrv/internal/devtools/membertest"
 	"github.com/metasrv/metasrv/internal/devtools/storetest"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server"
 )
 
 func TestBatchedWritesWaitForOneSegment(t *testing.T) {
@@ -73,6 +75,43 @@ func TestDatanodeWithoutBatchingOpensBatchedRegions(t *testing.T) {
 		}
 		c.start(c.nodes[0])
 		c.wantCount("5")
+	})
+}
+
+func TestBatchedWritesSurviveAFailoverOverDistance(t *testing.T) {
+	simulateWithInterval(t, testBatchInterval, 4, func(t *testing.T, c *sharedCluster) {
+		c.delayAllLinks(40 * time.Millisecond)
+		owner, _ := c.owner()
+		slowest := c.underLoad(100*time.Millisecond, func() {
+			time.Sleep(2 * time.Second)
+			c.kill(owner)
+			time.Sleep(8 * time.Second)
+		})
+		if slowest >= 6*time.Second {
+			t.Errorf("a write took %s, want less than a lease and 3 s", slowest)
+		}
+	})
+}
+
+func TestRebuiltMetasrvFindsBatchedWrites(t *testing.T) {
+	simulateWithInterval(t, testBatchInterval, 1, func(t *testing.T, c *sharedCluster) {
+		c.count(5, nil)
+		status, err := c.Metasrv().Cluster().Status(t.Context(), &metasrvpb.StatusRequest{})
+		c.must(err)
+		for _, n := range c.nodes {
+			c.kill(n)
+		}
+		c.must(c.member.Close())
+		cfg := c.memberConfig()
+		_, err = server.Rebuild(&cfg, status.GetHeader().GetClusterId())
+		c.must(err)
+		c.member = membertest.Start(t, cfg)
+		for _, n := range c.nodes {
+			c.start(n)
+		}
+		time.Sleep(30 * time.Second)
+		c.endQuarantine()
+		c.startWrite("6")()
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -30,15 +31,24 @@ func (r *sharedRegion) replay(data []byte) error {
 	return r.apply(previous, batch.GetOutcomes())
 }
 
-// checkEnd returns an error if the replay lacks entries that an earlier owner has reported.
-func (r *sharedRegion) checkEnd() error {
+// checkEnd returns an error if the replayed batches and rest lack entries that an earlier owner has
+// reported.
+func (r *sharedRegion) checkEnd(rest [][]byte) error {
+	entries := slices.Clone(r.unreplayed.GetEntries())
+	for _, data := range rest {
+		batch := &datanodepb.AppendRequest{}
+		if err := proto.Unmarshal(data, batch); err != nil {
+			return err
+		}
+		entries = append(entries, batch.GetEntries()...)
+	}
 	end := r.progress.applied
-	for _, e := range r.unreplayed.GetEntries() {
+	for _, e := range entries {
 		end.Epoch = e.GetEpoch()
 		end.Seq++
 	}
 	if low := r.info.Watermark; end.Seq < low.Seq && end.Epoch <= low.Epoch {
-		return fmt.Errorf("the log has %d writes, but the owner in epoch %d has stored %d", end.Seq, low.Epoch, low.Seq)
+		return fmt.Errorf("the log has %d writes, but the owner in epoch %d has reported %d", end.Seq, low.Epoch, low.Seq)
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv/client/frontend"
 	"github.com/metasrv/metasrv/internal/devtools/membertest"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -91,9 +92,24 @@ func (c *sharedCluster) wantClosed() {
 	}
 }
 
+func (c *sharedCluster) dropAndUndrop(meanwhile func()) {
+	name := frontend.KeyValueTable("t", 1, 1).GetTableName()
+	_, err := c.Metasrv().Router().Delete(c.t.Context(), &metasrvpb.DeleteRequest{TableName: name})
+	c.must(err)
+	time.Sleep(10 * time.Second)
+	meanwhile()
+	time.Sleep(10 * time.Second)
+	_, err = c.Metasrv().Router().Undrop(c.t.Context(), &metasrvpb.UndropRequest{TableName: name})
+	c.must(err)
+}
+
 func TestRegionWithoutItsNewestObjectsOpensWhenTheyAreBack(t *testing.T) {
 	for name, fail := range map[string]func(c *sharedCluster, owner *node){
-		"the owner dies": func(c *sharedCluster, owner *node) { c.kill(owner) },
+		"the owner dies":                     func(c *sharedCluster, owner *node) { c.kill(owner) },
+		"the table is dropped and undropped": func(c *sharedCluster, _ *node) { c.dropAndUndrop(func() {}) },
+		"the owner of the dropped table dies": func(c *sharedCluster, owner *node) {
+			c.dropAndUndrop(func() { c.kill(owner) })
+		},
 		"all processes restart": func(c *sharedCluster, _ *node) {
 			for _, n := range c.nodes {
 				c.kill(n)

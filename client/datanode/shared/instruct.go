@@ -86,17 +86,16 @@ func (n *Node[R]) own(table *metasrvpb.Table, config *metasrvpb.RegionConfig) er
 	if n.stopped {
 		return metasrv.ErrNotReady.With("the datanode is stopping")
 	}
-	var previousClosed <-chan struct{}
-	if old := n.regions[info.Region]; old != nil {
+	old := n.regions[info.Region]
+	if old != nil {
 		if replaced, err := old.update(table, config); !replaced {
 			return err
 		}
 		old.end(errReplaced)
-		previousClosed = old.closed
 	}
 	o := &opening[R]{
 		node: n, info: info, replica: metasrv.ReplicaID(config.GetLeaderReplicaId()), config: config, table: table,
-		opened: make(chan struct{}), closed: make(chan struct{}),
+		watermark: info.Watermark, opened: make(chan struct{}), closed: make(chan struct{}),
 	}
 	o.info.owner = o
 	o.ready = o.opened
@@ -104,7 +103,7 @@ func (n *Node[R]) own(table *metasrvpb.Table, config *metasrvpb.RegionConfig) er
 	o.ctx, o.cancel = context.WithCancelCause(context.Background())
 	n.regions[info.Region] = o
 	n.cfg.Keeper.Lead(info.Region, o.replica, info.Epoch)
-	n.running.Go(func() { o.run(previousClosed) })
+	n.running.Go(func() { o.run(old) })
 	n.heartbeats.Beat()
 	return nil
 }

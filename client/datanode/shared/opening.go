@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -54,6 +55,8 @@ type opening[R any] struct {
 	requests       sync.WaitGroup
 	// size and logSequence are the last results of the region's methods Size and LogSequence.
 	size, logSequence atomic.Uint64
+	// watermark is info.Watermark, or a later one of this node. Only run changes it.
+	watermark datanode.Position
 
 	// mu is locked after Node.mu. It orders the admission of requests and the end.
 	mu     sync.Mutex
@@ -77,14 +80,15 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// run takes the opening through its life. previousClosed belongs to the opening that it replaces.
-func (o *opening[R]) run(previousClosed <-chan struct{}) {
+// run takes the opening through its life. previous is the opening that it replaces, or nil.
+func (o *opening[R]) run(previous *opening[R]) {
 	n := o.node
 	logger := n.cfg.Logger.With("region_id", o.info.Region, "leader_epoch", o.info.Epoch)
-	if previousClosed != nil {
+	if previous != nil {
 		hangs := time.AfterFunc(hangTimeout, func() { o.resign(errors.New("the engine doesn't release the previous epoch")) })
-		<-previousClosed
+		<-previous.closed
 		hangs.Stop()
+		o.inheritWatermark(previous)
 	}
 	began := time.Now()
 	switch err := o.open(); {
@@ -100,6 +104,7 @@ func (o *opening[R]) run(previousClosed <-chan struct{}) {
 		logger.Info("region opened", "duration", time.Since(began).Round(time.Millisecond))
 		<-o.ctx.Done()
 		o.requests.Wait()
+		o.measure(o.region)
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(o.ctx), closeTimeout)
 		defer cancel()
 		if err := n.engine.Close(ctx, o.region); err != nil {
@@ -115,6 +120,32 @@ func (o *opening[R]) run(previousClosed <-chan struct{}) {
 	n.heartbeats.Beat()
 }
 
+// inheritWatermark takes the end of the log from the previous opening on this node. metasrv learns
+// it only in a reassignment, so not in a drop, an undrop or a cancelled move.
+func (o *opening[R]) inheritWatermark(previous *opening[R]) {
+	end := datanode.Position{Epoch: previous.epoch.Load(), Seq: previous.logSequence.Load()}
+	if end.Seq == 0 {
+		end = previous.watermark
+	}
+	if cmp.Or(cmp.Compare(end.Epoch, o.watermark.Epoch), cmp.Compare(end.Seq, o.watermark.Seq)) > 0 {
+		o.watermark = end
+	}
+	// After a failure, a recovery may have shortened the log.
+	if o.isRetained() && errors.Is(context.Cause(previous.ctx), errReplaced) {
+		o.logSequence.Store(previous.logSequence.Load())
+	}
+}
+
+// measure must be called without o.mu, because the engine may resign under a lock that it takes.
+func (o *opening[R]) measure(region R) {
+	if sized, ok := any(region).(interface{ Size() uint64 }); ok {
+		o.size.Store(sized.Size())
+	}
+	if logged, ok := any(region).(interface{ LogSequence() uint64 }); ok {
+		o.logSequence.Store(logged.LogSequence())
+	}
+}
+
 func (o *opening[R]) open() error {
 	n := o.node
 	if err := n.catalog.define(o.ctx, o.info.Table); err != nil || o.isRetained() {
@@ -127,7 +158,9 @@ func (o *opening[R]) open() error {
 	if err := n.catalog.checkNotPurged(o.ctx, o.info.Region.Table()); err != nil {
 		return err
 	}
-	region, err := n.engine.Open(o.ctx, o.info)
+	info := o.info
+	info.Watermark = o.watermark
+	region, err := n.engine.Open(o.ctx, info)
 	o.region = region
 	return err
 }

@@ -66,24 +66,19 @@ func (o *opening[R]) stat() *metasrvpb.RegionStat {
 		Role: metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER, LeaderEpoch: o.config.GetLeaderEpoch(), ConfVersion: o.config.GetConfVersion(),
 		SchemaVersion: o.table.GetSchema().GetVersion(), Demoted: released,
 	}
-	var sized interface{ Size() uint64 }
-	var logged interface{ LogSequence() uint64 }
+	var open *R
 	if isClosed(o.opened) {
 		stat.LogEpoch = o.info.Epoch
 		if !isClosed(o.closed) && !o.isRetained() {
-			sized, _ = any(o.region).(interface{ Size() uint64 })
-			logged, _ = any(o.region).(interface{ LogSequence() uint64 })
+			open = new(o.region)
 		}
 	}
 	if isClosed(o.ready) {
 		stat.LogEpoch = o.epoch.Load()
 	}
 	o.mu.Unlock()
-	if sized != nil { // without o.mu, because the engine may resign under the lock that Size takes
-		o.size.Store(sized.Size())
-	}
-	if logged != nil {
-		o.logSequence.Store(logged.LogSequence())
+	if open != nil {
+		o.measure(*open)
 	}
 	stat.ApproximateSize = o.size.Load()
 	if stat.LogEpoch != 0 {

@@ -145,7 +145,9 @@ func (x *RecoverRegionsResponse) GetRegions() []*RegionRecovery {
 	return nil
 }
 
-// RegionRecovery describes the election of a replica that may lack acknowledged writes.
+// RegionRecovery describes the election of a replica that may lack acknowledged writes. For a region
+// in a shared store, it describes the intact beginning of its log instead, and names no datanode.
+// Its lost writes are those that an earlier owner has reported.
 type RegionRecovery struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	RegionId uint64                 `protobuf:"varint,1,opt,name=region_id,json=regionId,proto3" json:"region_id,omitempty"`
