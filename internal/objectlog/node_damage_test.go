@@ -98,7 +98,7 @@ func TestPurgeWaitsForTheLostSegmentOfAnotherTable(t *testing.T) {
 		}
 		putBack()
 		other.wantOpening(testPrefix, 5, "a", "b", "c")
-		must(t, other.purge(otherTable))
+		must(t, other.Purge(t.Context(), otherTable))
 	})
 }
 

@@ -109,7 +109,7 @@ func TestRebuiltMetasrvFindsBatchedWrites(t *testing.T) {
 		for _, n := range c.nodes {
 			c.start(n)
 		}
-		time.Sleep(30 * time.Second)
+		time.Sleep(time.Minute) // the longest lease of the lost cluster ends
 		c.endQuarantine()
 		c.startWrite("6")()
 	})

@@ -94,7 +94,12 @@ func (c *sharedCluster) wantClosed() {
 
 func (c *sharedCluster) dropAndUndrop(meanwhile func()) {
 	name := frontend.KeyValueTable("t", 1, 1).GetTableName()
-	_, err := c.Metasrv().Router().Delete(c.t.Context(), &metasrvpb.DeleteRequest{TableName: name})
+	retention := uint64(time.Hour.Milliseconds())
+	_, err := c.Metasrv().Cluster().Configure(c.t.Context(), &metasrvpb.ConfigureRequest{
+		Change: &metasrvpb.ConfigureRequest_DropRetentionMs{DropRetentionMs: retention},
+	})
+	c.must(err)
+	_, err = c.Metasrv().Router().Delete(c.t.Context(), &metasrvpb.DeleteRequest{TableName: name})
 	c.must(err)
 	time.Sleep(10 * time.Second)
 	meanwhile()
