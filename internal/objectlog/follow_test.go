@@ -49,6 +49,15 @@ func TestMarkEndShowsTheLossOfTheLastBatch(t *testing.T) {
 	}
 }
 
+func mustFindDamage(t *testing.T, cfg Config, replay Replay) *Damage {
+	t.Helper()
+	damage, err := Examine(t.Context(), cfg, replay)
+	if damage == nil {
+		t.Fatalf("no damage was found: %v", err)
+	}
+	return damage
+}
+
 // replayOfAtLeast returns a Replay that knows that the log had the given number of batches.
 func (s *state) replayOfAtLeast(batches int) Replay {
 	replay := s.replay()
@@ -78,10 +87,9 @@ func TestLateBatchDoesNotContinueASalvagedLog(t *testing.T) {
 	owner := filledLog(t, store)
 	must(t, owner.Append(t.Context(), []byte("d")), store.Delete(t.Context(), []string{testPrefix + logName(4), testPrefix + logName(5)}))
 	st := &state{}
-	damage, err := Examine(t.Context(), testConfig(store), st.replayOfAtLeast(4))
-	must(t, err)
+	damage := mustFindDamage(t, testConfig(store), st.replayOfAtLeast(4))
 	must(t, damage.Overwrite(t.Context(), 1, st.write), owner.Append(t.Context(), []byte("late")))
-	_, err = Open(t.Context(), testConfig(store), 2, st.replay())
+	_, err := Open(t.Context(), testConfig(store), 2, st.replay())
 	if err != nil || !slices.Equal(st.batches[1:], []string{"b"}) {
 		t.Errorf("the region has opened with %v (%v)", st.batches, err)
 	}
@@ -102,13 +110,12 @@ func TestSalvageKeepsWhatPrecedesTheDamage(t *testing.T) {
 		must(t, filledLog(t, store).Collect(t.Context()))
 		store.FlipBit(store.Keys("")[object], 8*headerBytes)
 		st := &state{}
-		damage, err := Examine(t.Context(), testConfig(store), st.replay())
-		must(t, err)
+		damage := mustFindDamage(t, testConfig(store), st.replay())
 		if damage.LostCheckpoint {
 			st.batches = nil
 		}
 		must(t, damage.Overwrite(t.Context(), 1, st.write))
-		_, err = Open(t.Context(), testConfig(store), 2, st.replay())
+		_, err := Open(t.Context(), testConfig(store), 2, st.replay())
 		if err != nil || len(st.batches) != kept {
 			t.Errorf("object %d: %d batches are kept (%v), want %d", object, len(st.batches), err, kept)
 		}
@@ -120,8 +127,7 @@ func examinedAndRepaired(t *testing.T, store *storetest.Memory) *Damage {
 	filledLog(t, store)
 	key := testPrefix + logName(3)
 	store.FlipBit(key, 0)
-	damage, err := Examine(t.Context(), testConfig(store), new(state).replay())
-	must(t, err)
+	damage := mustFindDamage(t, testConfig(store), new(state).replay())
 	store.FlipBit(key, 0)
 	return damage
 }

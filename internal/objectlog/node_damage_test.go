@@ -128,8 +128,7 @@ func TestSalvageKeepsTheBatchesBeforeALostSegment(t *testing.T) {
 	simulateNodes(t, func(t *testing.T, store *storetest.Memory, p, other *process) {
 		loseSegment(t, store, p)
 		st := &state{}
-		damage, err := Examine(t.Context(), other.config(testPrefix), st.replay())
-		must(t, err)
+		damage := mustFindDamage(t, other.config(testPrefix), st.replay())
 		must(t, damage.Overwrite(t.Context(), 1, st.write))
 		other.wantOpening(testPrefix, 2, "a", "b")
 	})
@@ -175,14 +174,12 @@ func TestSweepKeepsTheBatchesOfARegionThatIsPutBack(t *testing.T) {
 func TestRepeatedSalvageKeepsTheSameBatches(t *testing.T) {
 	simulateNodes(t, func(t *testing.T, store *storetest.Memory, p, other *process) {
 		loseSegment(t, store, p)
-		damage, err := Examine(t.Context(), other.config(testPrefix), new(state).replay())
-		must(t, err)
+		damage := mustFindDamage(t, other.config(testPrefix), new(state).replay())
 		if damage.Overwrite(t.Context(), 1, func(io.Writer) error { return context.Canceled }) == nil {
 			t.Fatal("the checkpoint has not failed")
 		}
 		st := &state{}
-		damage, err = Examine(t.Context(), other.config(testPrefix), st.replay())
-		must(t, err)
+		damage = mustFindDamage(t, other.config(testPrefix), st.replay())
 		must(t, damage.Overwrite(t.Context(), 1, st.write))
 		other.wantOpening(testPrefix, 2, "a", "b")
 	})
