@@ -5,6 +5,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat/internal/registry"
+	"github.com/metasrv/metasrv/heartbeat/succession"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -52,6 +53,16 @@ func Removed(v state.View, id metasrv.NodeID) bool { return registry.Removed(v, 
 // NodeByName returns the node that has last registered with a role and a name, or 0.
 func NodeByName(v state.View, role metasrvpb.NodeRole, name string) (metasrv.NodeID, error) {
 	return registry.NodeByName(v, role, name)
+}
+
+// StoredLogEnds is like Tracker.LogEnds, but reads only the replicated state.
+func StoredLogEnds(v state.View, node metasrv.NodeID) (map[metasrv.ReplicaID]succession.LogPosition, error) {
+	stored, err := registry.ReadWatermarks(v, node)
+	ends := make(map[metasrv.ReplicaID]succession.LogPosition, len(stored.GetReplicas()))
+	for _, w := range stored.GetReplicas() {
+		ends[metasrv.ReplicaID(w.GetReplicaId())] = succession.LogPosition{Epoch: w.GetLogEpoch(), Sequence: w.GetLogSequence()}
+	}
+	return ends, err
 }
 
 // RestoreHook advances node incarnations, group epochs and group versions after a restore. They

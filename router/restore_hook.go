@@ -9,14 +9,15 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/heartbeat/succession"
 	"github.com/metasrv/metasrv/internal/watermark"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// RestoreHook prepares the routes after a restore or recovery. It must run before the restore hook
-// of package catalog.
+// RestoreHook prepares the routes after a restore or recovery. It must run before the restore hooks
+// of the packages catalog and heartbeat.
 //
 // It advances the replica id sequence and all region epochs and versions, because datanodes reject
 // values lower than ones they have seen. It also clears region leaders until the datanodes' reports
@@ -36,10 +37,12 @@ func RestoreHook(tx state.Tx) error {
 		return err
 	}
 	registered := NodeLookupFunc(heartbeat.Registration).cached(tx)
+	logs := storedLogs{}
 	for route, err := range Routes(tx) {
 		if err != nil {
 			return err
 		}
+		logs.raiseSharedWatermarks(tx, route)
 		current := tableState(tx, metasrv.TableID(route.TableId))
 		if !isAbortingOrDropping(current) {
 			if err := saveBackupRoute(tx, route, current, registered); err != nil {
@@ -50,6 +53,26 @@ func RestoreHook(tx state.Tx) error {
 		putRoute(tx, route)
 	}
 	return nil
+}
+
+// storedLogs caches heartbeat.StoredLogEnds.
+type storedLogs map[metasrv.NodeID]map[metasrv.ReplicaID]succession.LogPosition
+
+// raiseSharedWatermarks keeps the last reports of the owners in a shared route. The restore deletes
+// these reports, and replaces the owners.
+func (l storedLogs) raiseSharedWatermarks(v state.View, route *storagepb.RouteRecord) {
+	if !IsShared(route) || v.ClusterVersion() < watermark.SharedMinVersion {
+		return
+	}
+	for _, region := range route.Regions {
+		node := metasrv.NodeID(replicaOf(region, region.LeaderReplicaId).GetNodeId())
+		if l[node] == nil {
+			l[node], _ = heartbeat.StoredLogEnds(v, node) // an unreadable record must not prevent a restore
+		}
+		if end := l[node][metasrv.ReplicaID(region.LeaderReplicaId)]; end.Sequence > 0 {
+			watermark.Raise(region, end)
+		}
+	}
 }
 
 // saveBackupRoute saves the backup's version of route, for later comparison with datanode reports.

@@ -111,15 +111,15 @@ func TestRepeatedOpeningsOfADamagedLogLeaveOneFence(t *testing.T) {
 	})
 }
 
-func TestErrorNamesALostFlush(t *testing.T) {
+func TestErrorNamesTheFolderOfALostFlush(t *testing.T) {
 	simulateNodes(t, func(t *testing.T, store *storetest.Memory, p, other *process) {
 		p.write(testPrefix, "a", "b")
 		time.Sleep(2 * defaultMaxAge)
 		p.kill()
-		flush := slices.Max(store.Keys(testPrefix + logFolder))
-		loseObject(t, store, flush)
-		if _, err := Open(t.Context(), other.config(testPrefix), 2, new(state).replay()); !strings.Contains(fmt.Sprint(err), flush) {
-			t.Errorf("got %v, want the name %s", err, flush)
+		folder := testPrefix + logFolder
+		loseObject(t, store, slices.Max(store.Keys(folder)))
+		if _, err := Open(t.Context(), other.config(testPrefix), 2, new(state).replay()); !strings.Contains(fmt.Sprint(err), folder) {
+			t.Errorf("got %v, want the name %s", err, folder)
 		}
 	})
 }

@@ -97,7 +97,7 @@ func (n *Node) linkedBatches(ctx context.Context, region objects, to link) ([][]
 	if !c.retired || c.links[key] == nil {
 		batches, err := c.batchesOf(key)
 		if c.headless { // its writer may have deleted it after a flush that is lost
-			err = fmt.Errorf("%w; or the store lacks %s", err, region.describeObjectsAfter(to.position))
+			err = fmt.Errorf("%w: the store lacks objects in %s, or the last objects in %s%s", ErrDamaged, n.objectsOf(to.nodeLog).prefix, region.prefix, logFolder)
 		}
 		return batches, err
 	}
@@ -213,7 +213,7 @@ func (s objects) readSegments(ctx context.Context, first, last uint64) ([]readSe
 			name := logName(first + uint64(i))
 			o, err := s.readListed(reading, name)
 			if err == nil && len(o.payload) == 0 {
-				err = fmt.Errorf("%w: a fence has replaced the segment %s%s", ErrDamaged, s.prefix, name)
+				err = fmt.Errorf("%w: %s%s is empty, and must be overwritten with a copy", ErrDamaged, s.prefix, name)
 			}
 			if err == nil {
 				segments[i].records, err = decodeSegment(o.payload)

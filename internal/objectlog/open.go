@@ -79,7 +79,7 @@ func (f *Follower) Open(ctx context.Context, epoch uint64) (*Log, error) {
 	}
 	if err != nil {
 		l.Close()
-		return nil, fmt.Errorf("open %s in epoch %d: %w", l.prefix, epoch, err)
+		return nil, err
 	}
 	return l, nil
 }

@@ -24,9 +24,10 @@ func (f *Follower) checkBeforeFence(ctx context.Context) error {
 
 // checkOwnEnd returns ErrDamaged if a log without a link has lost its last objects.
 func (f *Follower) checkOwnEnd() error {
-	return f.checkEnd(nil, f.log.describeObjectsAfter(f.log.end))
+	return f.checkEnd(nil, fmt.Sprintf("the objects from %s%s on", f.log.prefix, logName(f.log.end+1)))
 }
 
+// checkEnd returns a short error, because metasrv keeps only 200 bytes of it.
 func (f *Follower) checkEnd(rest [][]byte, lostObjects string) error {
 	if f.replay.CheckEnd == nil {
 		return nil
@@ -35,10 +36,6 @@ func (f *Follower) checkEnd(rest [][]byte, lostObjects string) error {
 		return fmt.Errorf("%w: the store lacks %s: %w", ErrDamaged, lostObjects, err)
 	}
 	return nil
-}
-
-func (s objects) describeObjectsAfter(position uint64) string {
-	return fmt.Sprintf("the objects from %s%s on", s.prefix, logName(position+1))
 }
 
 // readLinked returns the batches that the linked node log has for the region. With ErrDamaged, it
@@ -51,7 +48,7 @@ func (f *Follower) readLinked(ctx context.Context) ([][]byte, error) {
 	batches, err := l.node.linkedBatches(ctx, l.objects, f.link)
 	if err == nil {
 		segments := l.node.objectsOf(f.link.nodeLog).prefix + logFolder
-		err = f.checkEnd(batches, fmt.Sprintf("the newest objects in %s, or %s", segments, l.describeObjectsAfter(f.link.position)))
+		err = f.checkEnd(batches, fmt.Sprintf("the last objects in %s or %s%s", segments, l.prefix, logFolder))
 	}
 	if errors.Is(err, ErrDamaged) {
 		err = errors.Join(err, l.node.keepForRepair(ctx, l.objects, f.link))

@@ -133,8 +133,10 @@ func (f *Loop) tryStoreRecovery(
 		outcome.NotNeeded = true
 	case c.IsBlocked(owner):
 		outcome.Refusal = c.WhyBlocked(owner) + ". Run the needed build first; see: metactl status"
+	case len(c.StoreNodes(c.SharedStore(region))) == 0:
+		outcome.Refusal = fmt.Sprintf("shared store %d has no working datanode. Start one", c.SharedStore(region))
 	case !found:
-		outcome.Refusal = fmt.Sprintf("no working datanode of shared store %d has the ability preload. Start or upgrade one", c.SharedStore(region))
+		outcome.Refusal = fmt.Sprintf("no working datanode of shared store %d has the ability preload. Upgrade one", c.SharedStore(region))
 	case failure == "" || !c.IsAbsent(owner) || c.IsOpening(owner) || f.storeRecoveries.of(id).recoveredEpoch == region.LeaderEpoch:
 		outcome.Refusal = fmt.Sprintf("node %d may still serve or open it. Try again when its opening has failed; see: metactl region get %s", node, id)
 		return 0, true, nil

@@ -48,7 +48,7 @@ func (r *sharedRegion) checkEnd(rest [][]byte) error {
 		end.Seq++
 	}
 	if low := r.info.Watermark; end.Seq < low.Seq && end.Epoch <= low.Epoch {
-		return fmt.Errorf("the log has %d writes, but the owner in epoch %d has reported %d", end.Seq, low.Epoch, low.Seq)
+		return fmt.Errorf("it has %d of %d writes", end.Seq, low.Seq)
 	}
 	return nil
 }

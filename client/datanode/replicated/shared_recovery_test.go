@@ -125,10 +125,14 @@ func TestRegionWithoutItsNewestObjectsOpensWhenTheyAreBack(t *testing.T) {
 				c.start(n)
 			}
 		},
+		"metasrv is restored": func(c *sharedCluster, owner *node) {
+			backup := c.backUp()
+			c.kill(owner)
+			c.restore(backup)
+		},
 		"metasrv is restored after the failover": func(c *sharedCluster, owner *node) {
 			c.kill(owner)
 			time.Sleep(10 * time.Second)
-			c.start(owner)
 			c.restore(c.backUp())
 		},
 	} {
