@@ -42,7 +42,7 @@ type View struct {
 	LeaseOver bool
 	// RaisesWatermark is true if the removal of a replica raises the low watermark of the region.
 	RaisesWatermark bool
-	// SharedWatermark returns the low watermark for the next owner of a shared region. It may be nil.
+	// SharedWatermark returns the low watermark for a shared region's next owner. It may be nil.
 	SharedWatermark func() succession.LogPosition
 	// RecordsEpochStarts is true if an election may name the log of its replica.
 	RecordsEpochStarts bool

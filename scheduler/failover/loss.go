@@ -9,8 +9,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// countLoss stores in outcome which writes are lost and which return, if region goes on with the log
-// that ends at survivor.
+// countLoss stores in outcome which writes are lost and which return, if region goes on with the
+// log that ends at survivor.
 func countLoss(c *observed.Cluster, region *storagepb.RegionRecord, survivor succession.LogPosition, outcome *metasrvpb.RegionRecovery) error {
 	view := c.View
 	missingOf := func(log succession.LogPosition) uint64 {

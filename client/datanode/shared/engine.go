@@ -104,9 +104,9 @@ type RegionInfo struct {
 	Prefix string
 	// Units is for load that the results of Node.Write and Node.Read don't count.
 	Units *client.ReplicaCounter
-	// Watermark is the last LogSequence that metasrv has of an earlier owner, with that owner's last
-	// epoch. It is zero if there is none. If the region has fewer writes, the store has lost objects,
-	// unless a recovery or an owner in a higher epoch has changed the region.
+	// Watermark is the last known LogSequence of an earlier owner, with that owner's last epoch. It
+	// is zero if there is none. If the region has fewer writes, the store has lost objects, unless
+	// a recovery or an owner in a higher epoch has changed the region.
 	Watermark datanode.Position
 
 	// owner is nil unless the RegionInfo is for Engine.Open.
