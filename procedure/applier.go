@@ -83,7 +83,7 @@ func minVersionForStep(cmd *storagepb.StepProcedure) uint32 {
 	if cmd.GetChange().GetElect().GetLogEnd() != nil {
 		return epochStartsMinVersion
 	}
-	if watermark.IsSet(cmd.GetChange().GetReassign()) {
+	if watermark.NeedsSharedMinVersion(cmd.GetChange()) {
 		return watermark.SharedMinVersion
 	}
 	if watermark.NeedsMinVersion(cmd.GetChange()) {

@@ -45,7 +45,7 @@ func goldenSharedStorage(g *goldenLog) {
 }
 
 // goldenSharedDefinitions has changes of a shared table in version 6. Only node 196 can store them
-// while its region stays open.
+// while its region stays open. A reassignment then sets a low watermark.
 func goldenSharedDefinitions(g *goldenLog) {
 	const store, table = 78, 1<<26 + 1
 	abilities := []metasrvpb.Ability{metasrvpb.Ability_ABILITY_SHARED_STORAGE, metasrvpb.Ability_ABILITY_REDEFINE}
@@ -59,6 +59,10 @@ func goldenSharedDefinitions(g *goldenLog) {
 		return &storagepb.PlannedRegion{Replicas: []*storagepb.PlannedReplica{{NodeId: node, Incarnation: incarnation}}}
 	}
 	alter := cmd(storagepb.CommandKind_COMMAND_KIND_ALTER_TABLE, &storagepb.AlterTable{TableId: table, ExpectedSchemaVersion: 2, Schema: goldenSchema("host")})
+	reassign := changes(&storagepb.RegionChange{
+		RegionId: table<<32 + 1, LeaderEpoch: 2, ConfVersion: 2,
+		Change: &storagepb.RegionChange_Reassign{Reassign: &storagepb.AddReplica{NodeId: 196, Incarnation: 49, WatermarkEpoch: 2, WatermarkSequence: 17}},
+	})
 	g.add(
 		register(196, abilities), register(197, abilities[:1]),
 		cmd(storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, &storagepb.CreateTable{
@@ -71,5 +75,7 @@ func goldenSharedDefinitions(g *goldenLog) {
 		cmd(storagepb.CommandKind_COMMAND_KIND_CHANGE_TABLE, &storagepb.ChangeTable{
 			TableId: table, ExpectedSchemaVersion: 3, Changes: []*metasrvpb.TableChange{schema.SetOption(schema.OptionMaxWCUs, "777")},
 		}),
+		reassign,
+		reassign, // refused: the epoch has changed
 	)
 }

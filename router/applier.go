@@ -119,7 +119,7 @@ func minVersionForChanges(cmd *storagepb.ChangeRegions) uint32 {
 	if slices.ContainsFunc(cmd.GetChanges(), func(c *storagepb.RegionChange) bool { return c.GetElect().GetLogEnd() != nil }) {
 		return EpochStartsMinVersion
 	}
-	if slices.ContainsFunc(cmd.GetChanges(), func(c *storagepb.RegionChange) bool { return watermark.IsSet(c.GetReassign()) }) {
+	if slices.ContainsFunc(cmd.GetChanges(), watermark.NeedsSharedMinVersion) {
 		return watermark.SharedMinVersion
 	}
 	if slices.ContainsFunc(cmd.GetChanges(), watermark.NeedsMinVersion) {

@@ -18,6 +18,11 @@ const MinVersion = 5
 // SharedMinVersion is the command version that introduced the low watermarks of shared regions.
 const SharedMinVersion = 6
 
+// NeedsSharedMinVersion reports whether c has a low watermark for a new replica.
+func NeedsSharedMinVersion(c *storagepb.RegionChange) bool {
+	return IsSet(c.GetReassign()) || IsSet(c.GetAddReplica()) || IsSet(c.GetRecreate())
+}
+
 // NeedsMinVersion reports whether c has a low watermark, a recovery, a fork or a reassignment.
 func NeedsMinVersion(c *storagepb.RegionChange) bool {
 	return IsSet(c.GetRemoveReplica()) || c.GetElect().GetAcceptDataLoss() || c.GetRecreate() != nil || c.GetSetInSync().GetFork() != nil ||
