@@ -8,6 +8,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/frontend"
+	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -17,16 +18,27 @@ import (
 func (c *Cluster) CreateTable(table string, regions uint32) {
 	c.t.Helper()
 	c.do("create table "+table, func(ctx context.Context) error {
-		running := c.runningNodes()
-		if len(running) == 0 {
-			return errors.New("no datanode is running")
+		for {
+			// On a machine that stalls, running datanodes seem to have failed for a while.
+			err := c.createTable(ctx, table, regions)
+			lacksNodes := errors.Is(err, metasrv.ErrNoLiveDatanode) || errors.Is(err, metasrv.ErrTooFewDatanodes)
+			if !lacksNodes || !sleep.For(ctx, heartbeatInterval) {
+				return err
+			}
 		}
-		if c.nodes[running[0]].process.program.isShared {
-			return c.Client.CreateSharedTable(ctx, frontend.KeyValueTable(table, regions, 1))
-		}
-		return c.Client.CreateTable(ctx, frontend.KeyValueTable(table, regions, uint32(min(3, len(running)))))
 	})
 	c.AwaitInSync()
+}
+
+func (c *Cluster) createTable(ctx context.Context, table string, regions uint32) error {
+	running := c.runningNodes()
+	if len(running) == 0 {
+		return errors.New("no datanode is running")
+	}
+	if c.nodes[running[0]].process.program.isShared {
+		return c.Client.CreateSharedTable(ctx, frontend.KeyValueTable(table, regions, 1))
+	}
+	return c.Client.CreateTable(ctx, frontend.KeyValueTable(table, regions, uint32(min(3, len(running)))))
 }
 
 // AwaitInSync waits until each region has a leader, and all its replicas are in sync and on running
