@@ -96,7 +96,7 @@ func (n *Node) linkedBatches(ctx context.Context, region objects, to link) ([][]
 	key := recordKey{n.relative(region.prefix), to.position}
 	if !c.retired || c.links[key] == nil {
 		batches, err := c.batchesOf(key)
-		if c.headless { // its writer may have deleted it after a flush that is lost
+		if err != nil && c.headless { // its writer may have deleted it after a lost flush
 			err = fmt.Errorf("%w: the store lacks objects in %s, or the last objects in %s%s", ErrDamaged, n.objectsOf(to.nodeLog).prefix, region.prefix, logFolder)
 		}
 		return batches, err

@@ -29,8 +29,8 @@ type Replay struct {
 	Restore func(snapshot io.Reader) error
 	// Apply executes the next batch. It may keep batch.
 	Apply func(batch []byte) error
-	// CheckEnd returns an error if the caller knows of more batches than it has got, and than rest
-	// has. The log alone can't show that its last objects are lost. It may be nil.
+	// CheckEnd returns an error if the log is shorter than the caller knows it was. rest has the
+	// last batches, which Apply has not got yet. CheckEnd may be nil.
 	CheckEnd func(rest [][]byte) error
 }
 
