@@ -85,5 +85,6 @@ func Attempt(ctx context.Context, timeout time.Duration) (context.Context, conte
 	}
 	c := &idleContext{Context: soft.Context}
 	c.watchdog.replicates = true
+	c.watchdog.workDeadline = soft.deadline
 	return c.start(min(timeout, time.Until(soft.deadline)))
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/stats"
 )
 
@@ -136,12 +137,9 @@ func (h *handler) HandleRPC(ctx context.Context, event stats.RPCStats) {
 		if c.meter != nil {
 			c.meter.send(&h.conn, event.WireLength)
 		}
-	case *stats.InHeader: // a server sends it together with the response
-		if c.unary && c.state.CompareAndSwap(waiting, responding) {
-			h.conn.responses.Add(1)
-		}
-		if c.unary && c.meter != nil {
-			c.meter.responded.Store(true)
+	case *stats.InHeader:
+		if c.unary {
+			h.noteHeader(c, event.Header)
 		}
 	case *stats.End:
 		h.conn.calls.Add(-1)
@@ -152,6 +150,27 @@ func (h *handler) HandleRPC(ctx context.Context, event stats.RPCStats) {
 			c.meter.Leave()
 		}
 	}
+}
+
+// noteHeader handles the header of a unary call, which usually comes with the response.
+func (h *handler) noteHeader(c *call, header metadata.MD) {
+	_, working := header[workingHeader]
+	if !working && c.state.CompareAndSwap(waiting, responding) {
+		h.conn.responses.Add(1)
+	}
+	if c.meter != nil {
+		c.meter.working.Store(working)
+		c.meter.responded.Store(!working)
+	}
+}
+
+// workingHeader is the key that ReportWorking sends.
+const workingHeader = "metasrv-working"
+
+// ReportWorking tells the caller of a unary gRPC handler that the response will take long. The
+// caller's Attempt then lasts until the end of its call.
+func ReportWorking(ctx context.Context) {
+	_ = grpc.SendHeader(ctx, metadata.Pairs(workingHeader, "1")) // it fails if the call has ended
 }
 
 // TraceHTTP lets the Meter of ctx follow HTTP/1 requests whose bodies have the given size.

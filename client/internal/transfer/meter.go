@@ -31,6 +31,8 @@ type Meter struct {
 
 	// responded is true once the response of the last unary call has begun to arrive.
 	responded atomic.Bool
+	// working is true once the server of the last unary call has called ReportWorking.
+	working atomic.Bool
 
 	mu sync.Mutex
 	// conn carries the current call. It is nil between calls.
@@ -73,6 +75,7 @@ func (m *Meter) Join(stream *Meter, bytes int) {
 // awaitResponse notes that the wait for another response begins.
 func (m *Meter) awaitResponse() {
 	m.responded.Store(false)
+	m.working.Store(false)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.bytesAhead = 0

@@ -27,6 +27,8 @@ type Watchdog struct {
 	Meter
 	// replicates is true if the server replicates a request before it responds.
 	replicates bool
+	// workDeadline is how long the Watchdog waits for a server that has called ReportWorking.
+	workDeadline time.Time
 
 	timerMu sync.Mutex
 	timer   *time.Timer
@@ -81,6 +83,9 @@ func (w *Watchdog) check() (expired bool) {
 	left := w.timeout - time.Since(w.idleSince)
 	if w.replicates {
 		left += time.Duration(w.arrivedBytes()) * time.Second / minReplicationRate
+	}
+	if w.working.Load() {
+		left = max(left, time.Until(w.workDeadline))
 	}
 	if left > 0 {
 		w.timer.Reset(min(left, max(w.timeout/samplesPerTimeout, sampleLifetime)))
