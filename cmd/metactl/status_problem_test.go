@@ -56,6 +56,11 @@ func exampleProblems() map[string][]health.Problem {
 		},
 		"CannotServe": servingFaults(),
 		"LinksFail":   {health.LinksFail([]nodehealth.Link{{From: nodehealth.Caller{Node: 1}, To: 2}})},
+		"QueryBlocksWrites": {
+			health.QueryBlocksWrites(1, behindQuery(nodehealth.SlowQuery), true),
+			health.QueryBlocksWrites(2, behindQuery(nodehealth.AbandonedQuery), true),
+			health.QueryBlocksWrites(1, behindQuery(nodehealth.AbandonedQuery), false),
+		},
 		"ZoneLinkFails": {
 			health.ZoneLinkFails(nodehealth.ZoneLink{Zones: [2]string{"a", "b"}}, 0, false),
 			health.ZoneLinkFails(nodehealth.ZoneLink{Zones: [2]string{"a", "b"}}, 2, true),
@@ -304,6 +309,10 @@ func silentZoneCluster() health.Cluster {
 			Repair:      &metasrvpb.RepairProgress{Replicas: 6, BeginsInMs: 540_000, DurationMs: 120_000},
 		},
 	}
+}
+
+func behindQuery(cause nodehealth.Cause) nodehealth.Finding {
+	return nodehealth.Finding{Node: 1, Region: 1 << 42, Replica: 1, Cause: cause, Evidence: `a query for key "acme" that has run for 9s`}
 }
 
 // servingFaults returns a problem for each cause, and for each kind of advice.

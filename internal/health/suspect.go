@@ -70,6 +70,30 @@ func (p Problem) withFixOf(f nodehealth.Finding, isLastCopy bool) Problem {
 	return p.drain("If that can't be fixed, move its replicas away", f.Node)
 }
 
+// QueryBlocksWrites describes n replicas that apply no writes until a query ends. f is one of them.
+// leads is true if they lead their regions, whose requests then wait.
+func QueryBlocksWrites(n uint64, f nodehealth.Finding, leads bool) Problem {
+	text := f.String()
+	if !leads {
+		text += ". Another replica serves the region"
+	}
+	if n > 1 {
+		text += ". Also affected: " + plural.Count(n-1, "more replica")
+	}
+	p := rowOf("blocking_query").problem("%s", text).
+		Since(f.Since).
+		suchAs(regionSubject(f.Region), nodeSubject(f.Node)).
+		severityIf(leads, severityDegraded)
+	switch {
+	case !leads:
+		return p.run(fmt.Sprintf("The replica catches up when the query ends. To end it now, restart node %d once that is safe", f.Node),
+			fmt.Sprintf("metactl node ok-to-stop %d", f.Node))
+	case f.Cause == nodehealth.SlowQuery:
+		return p.run("The writes go on when the query ends. If you stop its caller, another replica takes over. Then wait", cmdAwaitElection)
+	}
+	return p.run(fmt.Sprintf("Another replica takes over if one is in sync and free. Otherwise restart node %d to end the query. Then wait", f.Node), cmdAwaitElection)
+}
+
 // LinksFail describes datanodes that can't reach each other, while no single node is at fault.
 func LinksFail(links []nodehealth.Link) Problem {
 	var texts []string

@@ -178,6 +178,8 @@ func (v *Verdict) chooseSuspects(r Reports, stores map[metasrv.StoreID]*storeTal
 		switch isCommon := 2*affected[f.Cause] > nodes; {
 		case f.Cause == StoreUnreachable:
 			f.Suspect = r.isStoreSuspect(f, stores)
+		case f.IsQuery(): // the replica knows the cause, and the next leader would only repeat an awaited query
+			f.Suspect = f.Cause == AbandonedQuery
 		case f.Cause == StorageFails, r.Nodes[f.Node].Drained, !v.FlapsUntil(f.Node).IsZero(): // judgeFlaps has its own limit
 			f.Suspect = true
 		case isCommon && !f.Suspect, !chosen[f.Node] && len(chosen) >= nodes/2:

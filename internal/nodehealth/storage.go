@@ -24,8 +24,8 @@ const (
 	lightWriteLoad = 1000
 )
 
-// storageSymptoms returns the disks and replicas that fail, hang or are slow. It omits the replicas
-// whose delays their disk explains.
+// storageSymptoms returns the disks and replicas that fail, hang, are slow or wait for a query. It
+// omits the replicas whose delays their disk explains.
 func (r Reports) storageSymptoms() (found []Finding) {
 	peers := sync.OnceValue(r.storagePeers)
 	for id, n := range r.Nodes {
@@ -53,7 +53,12 @@ func (r Reports) storageSymptoms() (found []Finding) {
 			switch delay := n.discount(took); {
 			case f.GetKind() == metasrvpb.StorageFault_KIND_FAILS:
 				add(f, StorageFails, "%s", f.GetError())
-			case f.GetReplicaId() == 0, took < slowFactor*syncTime: // the disk explains it
+			case f.GetReplicaId() == 0:
+			case f.GetKind() == metasrvpb.StorageFault_KIND_ABANDONED_QUERY:
+				add(f, AbandonedQuery, "%s that has run for %s, although its caller has gone", cmp.Or(f.GetError(), "a query"), took.Round(time.Second))
+			case f.GetKind() == metasrvpb.StorageFault_KIND_SLOW_QUERY:
+				add(f, SlowQuery, "%s that has run for %s, and whose caller still waits", cmp.Or(f.GetError(), "a query"), took.Round(time.Second))
+			case took < slowFactor*syncTime: // the disk explains it
 			case hangs && delay >= replicaHangTime:
 				add(f, StorageHangs, "a call has waited for %s", round(took))
 			case f.GetKind() == metasrvpb.StorageFault_KIND_SLOW && delay >= minSlowWrite && peers().isSlowest(f.GetRegionId(), delay):

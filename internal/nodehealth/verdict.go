@@ -14,12 +14,15 @@ import (
 type Cause int
 
 // An Unreachable node gets no requests. A CutOff node gets them, but has lost its links to other
-// datanodes. A Flapping node has had several outages, and may work at the moment.
+// datanodes. A Flapping node has had several outages, and may work at the moment. A replica with
+// an AbandonedQuery or a SlowQuery stores writes, but applies none until that query ends.
 const (
 	StorageFails Cause = iota + 1
 	StorageHangs
 	StoreUnreachable
 	CrashLoop
+	AbandonedQuery
+	SlowQuery
 	Unreachable
 	CutOff
 	StorageSlow
@@ -60,6 +63,8 @@ func (f Finding) String() string {
 		return storage + " hangs: " + f.Evidence
 	case StorageSlow:
 		return storage + " is slow: " + f.Evidence
+	case AbandonedQuery, SlowQuery:
+		return fmt.Sprintf("the writes of region %s on node %d wait behind %s", f.Region, f.Node, f.Evidence)
 	case StoreUnreachable:
 		return fmt.Sprintf("node %d can't use its shared store: %s", f.Node, f.Evidence)
 	case CrashLoop:
@@ -78,6 +83,9 @@ func (f Finding) Lasted() time.Duration { return max(0, f.lastSeen.Sub(f.Since))
 
 // BlocksRequests reports whether requests to the party fail.
 func (f Finding) BlocksRequests() bool { return f.Cause != 0 && f.Cause <= Unreachable }
+
+// IsQuery reports whether the party is a replica whose writes wait behind a query.
+func (f Finding) IsQuery() bool { return f.Cause == AbandonedQuery || f.Cause == SlowQuery }
 
 // Verdict is the result of Judge. It is immutable. The zero value suspects nobody.
 type Verdict struct {

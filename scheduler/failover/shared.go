@@ -99,7 +99,7 @@ func (p *planner) routeOf(id metasrv.RegionID) *storagepb.RouteRecord {
 // otherOwners returns the nodes that could take a shared region from its running owner.
 func (s *stopPlan) otherOwners(region *storagepb.RegionRecord) []metasrv.NodeID {
 	owner, fault := observed.LeaderNode(region), s.LeaderFault(region)
-	if _, stopping := s.stopping[owner]; fault.Replica != 0 && !stopping {
+	if _, stopping := s.stopping[owner]; fault.Replica != 0 && !fault.IsQuery() && !stopping {
 		return nil // the fault of one region would follow it from node to node
 	}
 	return slices.DeleteFunc(s.PossibleOwners(s.routeOf(metasrv.RegionID(region.GetRegionId())), 0), func(id metasrv.NodeID) bool {

@@ -119,9 +119,11 @@ func (u *RegionHealthCounter) countAvailableInSync(region *storagepb.RegionRecor
 	return n
 }
 
-// canLead reports whether replica is available, so that it could act as the region leader.
+// canLead reports whether replica is available, so that it could act as the region leader. One that
+// waits for a query counts, because it stores all writes, and has a finding of its own.
 func (u *RegionHealthCounter) canLead(region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord) bool {
-	return !u.isMissingOrFailedPromotion(replica) && u.condition(replica).MayLead() && !u.cluster.Fault(region, replica).BlocksRequests() &&
+	fault := u.cluster.Fault(region, replica)
+	return !u.isMissingOrFailedPromotion(replica) && u.condition(replica).MayLead() && (!fault.BlocksRequests() || fault.IsQuery()) &&
 		!u.cluster.IsBlocked(replica)
 }
 

@@ -56,7 +56,8 @@ func (c *Cluster) IsSeparated(region *storagepb.RegionRecord, r *storagepb.Repli
 }
 
 // FailingRegions returns the regions in which the requests of frontends have long failed, although
-// the leader's node sends heartbeats. It omits blocked regions. Tracker must be set.
+// the leader's node sends heartbeats. It omits the regions that are blocked or wait behind a query.
+// Tracker must be set.
 func (c *Cluster) FailingRegions() map[metasrv.RegionID]nodehealth.FailingRegion {
 	failing := c.Tracker.Suspects().FailingRegions()
 	maps.DeleteFunc(failing, func(id metasrv.RegionID, f nodehealth.FailingRegion) bool {
@@ -65,7 +66,7 @@ func (c *Cluster) FailingRegions() map[metasrv.RegionID]nodehealth.FailingRegion
 		}
 		region, _ := c.Region(id) // the list of regions reports the error
 		_, blocked := c.blockedRegion(region)
-		return blocked || c.HasBlockedLeader(region) || LeaderNode(region) == 0 || c.Tracker.HasFailed(LeaderNode(region), c.Now)
+		return blocked || c.HasBlockedLeader(region) || c.LeaderFault(region).IsQuery() || LeaderNode(region) == 0 || c.Tracker.HasFailed(LeaderNode(region), c.Now)
 	})
 	return failing
 }

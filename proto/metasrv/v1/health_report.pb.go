@@ -32,6 +32,11 @@ const (
 	StorageFault_KIND_FAILS StorageFault_Kind = 2
 	// Each of the last writes of a replica has taken at least duration_ms.
 	StorageFault_KIND_SLOW StorageFault_Kind = 3
+	// The replica stores writes, but can't apply them until a query ends, which has run for
+	// duration_ms. error names the query. Releases up to 0.4.0 ignore this kind and the next.
+	StorageFault_KIND_SLOW_QUERY StorageFault_Kind = 4
+	// The same, but the query's caller has gone. Another replica takes over from such a leader.
+	StorageFault_KIND_ABANDONED_QUERY StorageFault_Kind = 5
 )
 
 // Enum value maps for StorageFault_Kind.
@@ -41,12 +46,16 @@ var (
 		1: "KIND_HANGS",
 		2: "KIND_FAILS",
 		3: "KIND_SLOW",
+		4: "KIND_SLOW_QUERY",
+		5: "KIND_ABANDONED_QUERY",
 	}
 	StorageFault_Kind_value = map[string]int32{
-		"KIND_UNSPECIFIED": 0,
-		"KIND_HANGS":       1,
-		"KIND_FAILS":       2,
-		"KIND_SLOW":        3,
+		"KIND_UNSPECIFIED":     0,
+		"KIND_HANGS":           1,
+		"KIND_FAILS":           2,
+		"KIND_SLOW":            3,
+		"KIND_SLOW_QUERY":      4,
+		"KIND_ABANDONED_QUERY": 5,
 	}
 )
 
@@ -606,7 +615,7 @@ const file_metasrv_v1_health_report_proto_rawDesc = "" +
 	"\rPeerRoundTrip\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\"\n" +
 	"\rround_trip_us\x18\x02 \x01(\x04R\vroundTripUs\x12\x12\n" +
-	"\x04zone\x18\x03 \x01(\tR\x04zone\"\x81\x02\n" +
+	"\x04zone\x18\x03 \x01(\tR\x04zone\"\xb0\x02\n" +
 	"\fStorageFault\x121\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1d.metasrv.v1.StorageFault.KindR\x04kind\x12\x1b\n" +
 	"\tregion_id\x18\x02 \x01(\x04R\bregionId\x12\x1d\n" +
@@ -614,14 +623,16 @@ const file_metasrv_v1_health_report_proto_rawDesc = "" +
 	"replica_id\x18\x03 \x01(\x04R\treplicaId\x12\x1f\n" +
 	"\vduration_ms\x18\x04 \x01(\x04R\n" +
 	"durationMs\x12\x14\n" +
-	"\x05error\x18\x05 \x01(\tR\x05error\"K\n" +
+	"\x05error\x18\x05 \x01(\tR\x05error\"z\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
 	"KIND_HANGS\x10\x01\x12\x0e\n" +
 	"\n" +
 	"KIND_FAILS\x10\x02\x12\r\n" +
-	"\tKIND_SLOW\x10\x03\"K\n" +
+	"\tKIND_SLOW\x10\x03\x12\x13\n" +
+	"\x0fKIND_SLOW_QUERY\x10\x04\x12\x18\n" +
+	"\x14KIND_ABANDONED_QUERY\x10\x05\"K\n" +
 	"\x0fUnreachablePeer\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1f\n" +
 	"\vduration_ms\x18\x02 \x01(\x04R\n" +

@@ -145,6 +145,9 @@ var clusterFaults = []fault{
 	{"rollback_folders", func(s *snapshot) { s.nodes[1].Stat = &metasrvpb.NodeStat{Rollbacks: 1} }},
 	{"crashing_request", func(s *snapshot) { s.crashingRequests = []nodehealth.CrashingRequest{{Region: someRegion}} }},
 	{"failed_node_link", func(s *snapshot) { s.verdict.FailedLinks = []nodehealth.Link{{To: 2}} }},
+	{"blocking_query", func(s *snapshot) {
+		s.verdict.Findings = append(s.verdict.Findings, nodehealth.Finding{Node: 1, Region: someRegion, Replica: 1, Cause: nodehealth.AbandonedQuery})
+	}},
 	{"failed_zone_link", func(s *snapshot) { s.verdict.FailedZoneLinks = []nodehealth.ZoneLink{{Zones: [2]string{"a", "b"}}} }},
 	{"misspelt_zone", func(s *snapshot) { setZones(s, "C ", "c", "b") }},
 	{"blocked_replicas", func(s *snapshot) { s.blockedReplicas = []nodehealth.Blocked{{NeededBuild: "v1"}} }},

@@ -20,7 +20,7 @@ import (
 func servingProblems(s *snapshot) (problems []health.Problem) {
 	byCause := map[nodehealth.Cause][]nodehealth.Finding{}
 	for _, f := range s.verdict.Findings {
-		if isExplainedByStore(s, f) {
+		if isExplainedByStore(s, f) || f.IsQuery() {
 			continue
 		}
 		if node, err := heartbeat.Node(s.view, f.Node); err == nil && node.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_DRAINED && f.Cause != nodehealth.Flapping {
@@ -31,6 +31,7 @@ func servingProblems(s *snapshot) (problems []health.Problem) {
 		first := byCause[cause][0]
 		problems = append(problems, health.CannotServe(first, byCause[cause][1:], isLastCopy(s, first.Party)))
 	}
+	problems = append(problems, blockingQueries(s, true)...)
 	zoneProblems, _ := health.SplitNotices(zoneLinkFindings(s))
 	problems = append(problems, zoneProblems...)
 	failing := maps.Clone(s.failingRegions)
@@ -40,6 +41,25 @@ func servingProblems(s *snapshot) (problems []health.Problem) {
 		problems = append(problems, health.RequestsFail(uint64(len(failing)), failing[first]))
 	}
 	return problems
+}
+
+// blockingQueries returns one finding for the region leaders whose writes wait behind queries, or
+// else for such followers.
+func blockingQueries(s *snapshot, leads bool) []health.Problem {
+	var found []nodehealth.Finding
+	for _, f := range s.verdict.Findings {
+		if !f.IsQuery() {
+			continue
+		}
+		region, _ := observed.New(s.view, nil, nil, s.now).Region(f.Region) // nil after a drop
+		if isLeader := observed.LeaderNode(region) == f.Node; isLeader == leads {
+			found = append(found, f)
+		}
+	}
+	if len(found) == 0 {
+		return nil
+	}
+	return []health.Problem{health.QueryBlocksWrites(uint64(len(found)), found[0], leads)}
 }
 
 // zoneLinkFindings returns a notice or a problem for each failed link between two zones.
@@ -71,6 +91,7 @@ func servingNotices(s *snapshot) (notices []health.Problem) {
 	if links := s.verdict.FailedLinks; len(links) > 0 {
 		notices = append(notices, health.LinksFail(links))
 	}
+	notices = append(notices, blockingQueries(s, false)...)
 	_, zoneLinkNotices := health.SplitNotices(zoneLinkFindings(s))
 	return append(notices, zoneLinkNotices...)
 }
