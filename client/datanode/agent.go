@@ -36,6 +36,9 @@ type AgentConfig struct {
 	DataVersions DataVersions
 	// ReportProgram returns the ProgramReport for a heartbeat. Package replicated sets it.
 	ReportProgram func() *metasrvpb.ProgramReport
+	// ReportQueries returns the replicas whose writes wait for a query, for the HealthReport of a
+	// heartbeat. Package replicated sets it.
+	ReportQueries func() []*metasrvpb.StorageFault
 	// Capacity defaults to the size of the disk, and the cores and memory of a resources.Meter.
 	Capacity *metasrvpb.Capacity
 	// Units counts the load of the replicas.
@@ -117,6 +120,9 @@ func (a *Agent) collect(ctx context.Context) (client.HeartbeatReport, error) {
 	}
 	if a.cfg.ReportProgram != nil {
 		report.Program = a.cfg.ReportProgram()
+	}
+	if a.cfg.ReportQueries != nil {
+		report.Health.StorageFaults = append(report.Health.StorageFaults, a.cfg.ReportQueries()...)
 	}
 	a.meter.FillNodeStat(report.NodeStat)
 	if a.cfg.FillNodeStat != nil {

@@ -1,6 +1,7 @@
 package datanode
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -27,6 +28,11 @@ type Ack = datanodepb.Ack
 // Position identifies a log entry, like a term and an index in Raft. Seq counts from 1, across all
 // epochs. Two logs that contain the same Position are identical up to it.
 type Position struct{ Epoch, Seq uint64 }
+
+// Compare orders positions by Epoch, and then by Seq. Its result is like that of cmp.Compare.
+func (p Position) Compare(other Position) int {
+	return cmp.Or(cmp.Compare(p.Epoch, other.Epoch), cmp.Compare(p.Seq, other.Seq))
+}
 
 // Assignment is the role that a replica has in its region. It must survive a crash.
 type Assignment struct {

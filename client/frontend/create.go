@@ -55,6 +55,14 @@ func KeyValueTable(table string, regions, replicas uint32) *metasrvpb.CreateRequ
 	}
 }
 
+// KeyRangeTable is like KeyValueTable, but each region has a range of keys. The table begins with
+// one region, and its splits make further ones.
+func KeyRangeTable(table string, replicas uint32) *metasrvpb.CreateRequest {
+	request := KeyValueTable(table, 1, replicas)
+	request.PartitionRule = nil
+	return request
+}
+
 // Key returns the argument of Do for a key of a KeyValueTable.
 func Key(key string) []partition.Value { return []partition.Value{partition.Bytes([]byte(key))} }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/datanode"
@@ -14,17 +15,20 @@ import (
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
+// followerWait is how long queries on a follower may delay the response to its leader.
+const followerWait = 10 * time.Millisecond
+
 var errNoLongerLeads = metasrv.ErrNotReady.With("the replica has stopped leading its region")
 
 // applyThrough applies the log of a region leader up to the committed entry end.
-func (r *replica) applyThrough(end datanode.Position) error {
+func (r *replica) applyThrough(ctx context.Context, end datanode.Position) error {
 	if r.applied().Seq >= end.Seq {
 		return r.checkNotBlocked()
 	}
 	if !r.commit(end) && r.applied().Seq < end.Seq { // after an unclean failover
 		return sharedlog.ErrNotInLog
 	}
-	if err := r.applyCommitted(end.Seq); err != nil || r.applied().Seq >= end.Seq {
+	if err := r.applyCommitted(ctx, end.Seq); err != nil || r.applied().Seq >= end.Seq {
 		return err
 	}
 	return cmp.Or(r.checkNotBlocked(), error(errNoLongerLeads))
@@ -49,21 +53,62 @@ func (r *replica) canApply(last uint64) bool {
 	return r.applied().Seq < min(last, r.applicable()) && r.blocked.Load() == nil
 }
 
-// applyCommitted applies the entries up to last, as far as it can.
-func (r *replica) applyCommitted(last uint64) error {
+// applyCommitted applies the entries up to last, as far as it can. ctx limits only its waits for
+// queries and for other callers.
+func (r *replica) applyCommitted(ctx context.Context, last uint64) error {
 	for r.canApply(last) {
-		if r.turn.Acquire(r.ctx, 1) != nil {
-			return context.Cause(r.ctx)
+		if !r.applying.TryAcquire(1) && r.applying.Acquire(ctx, 1) != nil {
+			return ctx.Err()
 		}
-		if err := r.applyAndEndTurn(math.MaxUint64); err != nil {
+		err := r.applyNext(ctx, last)
+		r.applying.Release(1)
+		if err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// applySome is for followers, which must keep storing entries during a snapshot and a long replay.
-// It applies more than a request can bring.
+// applyNext applies one batch, unless another caller has reached last. The caller holds r.applying.
+func (r *replica) applyNext(ctx context.Context, last uint64) error {
+	if !r.canApply(last) {
+		return nil
+	}
+	if r.turn.Acquire(r.ctx, 1) != nil {
+		return context.Cause(r.ctx)
+	}
+	if r.queries.tryLock() {
+		return r.applyAndEndTurn(math.MaxUint64)
+	}
+	r.turn.Release(1)
+	return r.applyAfterQueries(ctx, math.MaxUint64)
+}
+
+// applyAfterQueries applies one batch, at most up to the entry limit. It waits for the running
+// queries without the turn, so that checkpoints go on. The caller holds r.applying.
+func (r *replica) applyAfterQueries(ctx context.Context, limit uint64) error {
+	if err := r.lockQueries(ctx); err != nil {
+		return err
+	}
+	if r.turn.Acquire(r.ctx, 1) != nil {
+		r.queries.unlock()
+		return context.Cause(r.ctx)
+	}
+	return r.applyAndEndTurn(limit)
+}
+
+// lockQueries is queryGate.lock until the replica stops.
+func (r *replica) lockQueries(ctx context.Context) error {
+	ctx, cancel := r.queries.untilClosed(ctx)
+	defer cancel()
+	if err := r.queries.lock(ctx); err != nil {
+		return cmp.Or(context.Cause(r.ctx), err)
+	}
+	return nil
+}
+
+// applySome is for followers, which must keep storing entries during a snapshot, a slow query and
+// a long replay. It applies more than a request can bring.
 func (r *replica) applySome() error {
 	const batches = 3
 	for range batches {
@@ -75,21 +120,48 @@ func (r *replica) applySome() error {
 		if err := r.syncOutcomes(); err != nil {
 			return err
 		}
-		if !r.canApply(last) || !r.turn.TryAcquire(1) {
+		if !r.canApply(last) || !r.applying.TryAcquire(1) {
 			break
 		}
-		if err := r.applyAndEndTurn(last); err != nil {
+		if err := r.applyIfFree(last); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// applyAndEndTurn applies one batch, at most up to the entry limit. A snapshot or a hash that is
-// due inherits the caller's turn.
+// applyIfFree applies one batch unless the turn is taken, and releases r.applying. If queries take
+// longer than followerWait, the batch is applied in the background.
+func (r *replica) applyIfFree(limit uint64) error {
+	if !r.turn.TryAcquire(1) {
+		r.applying.Release(1)
+		return nil
+	}
+	if r.queries.tryLock() {
+		defer r.applying.Release(1)
+		return r.applyAndEndTurn(limit)
+	}
+	r.turn.Release(1)
+	result := make(chan error, 1)
+	go func() { // it ends with the replica
+		err := r.applyAfterQueries(r.ctx, limit)
+		r.applying.Release(1)
+		result <- err
+	}()
+	select {
+	case err := <-result:
+		return err
+	case <-time.After(followerWait):
+		return nil
+	}
+}
+
+// applyAndEndTurn applies one batch, at most up to the entry limit. The caller has the turn, and
+// has locked the queries. A snapshot or a hash that is due inherits the turn.
 func (r *replica) applyAndEndTurn(limit uint64) error {
 	var work func()
 	entries, err := r.applyBatch(limit)
+	r.queries.unlock()
 	if err != nil && !errors.Is(err, errIntentNotSynced) {
 		err = r.fail(err)
 	} else if len(entries) > 0 {

@@ -136,7 +136,7 @@ func (c *cluster) replaceCluster(datanodes int, destroyStore func()) {
 	}
 	own := c.clientConfig(c.net.Host(frontendHost))
 	var err error
-	c.Client, err = newClient(own, own.DialOptions, true, "")
+	c.Client, err = ClientConfig{Metasrv: own, DialOptions: own.DialOptions, StreamWrites: true}.NewClient()
 	c.must(err)
 }
 

@@ -90,7 +90,7 @@ func (f *outcomeChecker) recordedRefusal(seq uint64) error {
 		return nil
 	}
 	if message, ok := outcomes.MessageOf(f.recorded, seq); ok {
-		return errors.New(string(message))
+		return decodeRefusal(message)
 	}
 	return errors.New("the write was refused, and the reason is no longer known")
 }

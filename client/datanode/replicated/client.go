@@ -1,7 +1,6 @@
 package replicated
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -17,7 +16,6 @@ import (
 	"github.com/metasrv/metasrv/client/datanode/conns"
 	"github.com/metasrv/metasrv/client/datanode/internal/callstream"
 	"github.com/metasrv/metasrv/client/datanode/internal/writeids"
-	"github.com/metasrv/metasrv/client/datanode/shared"
 	"github.com/metasrv/metasrv/client/frontend"
 	"github.com/metasrv/metasrv/client/internal/transfer"
 	"github.com/metasrv/metasrv/client/tablebackup"
@@ -31,10 +29,13 @@ const retryTime = writeids.Lifetime / 2
 // writeIDBytes is the length of the random id of a write.
 const writeIDBytes = 16
 
-// Client is the frontend for the datanodes of this package. Its tables are in the default schema.
-// Its calls retry until their context is done, or for 30 s. An attempt whose bytes flow may take
-// longer than that. It is safe for concurrent use.
+// Client is the frontend for the datanodes of this package. Its tables are in the default schema,
+// unless it is a result of InSchema. Its calls retry until their context is done, or for 30 s. An
+// attempt whose bytes flow may take longer than that. It is safe for concurrent use.
 type Client struct {
+	catalog, schema string
+
+	metrics  *clientMetrics
 	metasrv  *client.Client
 	frontend *frontend.Frontend
 	nodes    *conns.Pool
@@ -45,37 +46,6 @@ type Client struct {
 	readThrottle, writeThrottle *throttle
 }
 
-// NewClient returns a Client. options apply to the connections to datanodes. The client's zone is
-// the label "zone" in METASRV_NODE_LABELS. Config.NewClient also takes it from flags and fields.
-func NewClient(cfg client.Config, options ...grpc.DialOption) (*Client, error) {
-	var own Config
-	own.Metasrv = cfg
-	own.DialOptions = options
-	return own.NewClient()
-}
-
-// zone returns the label "zone" that a datanode with this configuration would have, or "".
-func (c *Config) zone() string {
-	completed, _ := c.Startup.WithEnvironment(c.Labels) // only a datanode needs valid labels
-	return cmp.Or(completed.Labels["zone"], c.Labels["zone"])
-}
-
-func newClient(cfg client.Config, options []grpc.DialOption, streamWrites bool, zone string) (*Client, error) {
-	c, err := client.New(cfg)
-	if err != nil {
-		return nil, err
-	}
-	nodes, streamMethod := newPool(c, c.ClusterID, options), ""
-	if streamWrites {
-		streamMethod = datanodepb.Datanode_WriteStream_FullMethodName
-	}
-	return &Client{
-		metasrv: c, frontend: frontend.NewWithConfig(c, frontend.Config{Pinger: nodes, Zone: zone}), nodes: nodes, clocks: &nodeClocks{},
-		writes:       callstream.NewClient(datanodepb.Datanode_Write_FullMethodName, streamMethod, sendTimeout),
-		readThrottle: &throttle{}, writeThrottle: &throttle{}, backups: tablebackup.New(c, options...),
-	}, nil
-}
-
 // Close closes all connections.
 func (c *Client) Close() error {
 	c.frontend.Close()
@@ -83,37 +53,8 @@ func (c *Client) Close() error {
 	return errors.Join(c.backups.Close(), c.nodes.Close(), c.metasrv.Close())
 }
 
-// Metasrv returns the client of metasrv, for example to list or drop tables.
+// Metasrv returns the client of metasrv, for the calls that Client lacks.
 func (c *Client) Metasrv() *client.Client { return c.metasrv }
-
-// CreateTable creates the table that frontend.KeyValueTable describes. It returns
-// metasrv.ErrTableExists if the name is taken.
-func (c *Client) CreateTable(ctx context.Context, table *metasrvpb.CreateRequest) error {
-	return c.frontend.CreateTable(ctx, table, c.createReplica)
-}
-
-// CreateSharedTable is like CreateTable for the datanodes of RunShared. The table must not ask for
-// more than one replica.
-func (c *Client) CreateSharedTable(ctx context.Context, table *metasrvpb.CreateRequest) error {
-	return shared.CreateTable(ctx, c.frontend, table, c.createReplica)
-}
-
-func (c *Client) createReplica(ctx context.Context, to *metasrvpb.Peer, request *datanodepb.CreateReplicaRequest) (*datanodepb.CreateReplicaResponse, error) {
-	conn, err := c.nodes.Get(conns.NodeFromPeer(to))
-	if err != nil {
-		return nil, err
-	}
-	return datanodepb.NewDatanodeClient(conn).CreateReplica(ctx, request)
-}
-
-// ChangeTable is like client.RouteCache.ChangeTable. The datanodes need a SchemaMachine.
-func (c *Client) ChangeTable(ctx context.Context, table string, changes ...*metasrvpb.TableChange) error {
-	route, err := c.frontend.Routes().Fresh(ctx, frontend.TableName(table))
-	if err == nil {
-		_, err = c.frontend.Routes().ChangeTable(ctx, route, changes...)
-	}
-	return err
-}
 
 // Write returns the result of StateMachine.Apply in the region of key. It retries for at most 30 s.
 // After an error other than ErrRefused and client.ErrThrottled, the write may still take effect.
@@ -155,14 +96,17 @@ func (c *Client) WriteWithSchemaAndVersion(ctx context.Context, table, key strin
 		request := &datanodepb.WriteRequest{Route: route, Key: []byte(key), Value: value, WriteId: id, BeganMs: stamps.next(route.GetNodeId())}
 		requireDataVersion(request, dataVersion)
 		resp := &datanodepb.WriteResponse{}
+		c.metrics.writes.attempts.Inc()
 		err := explainVersionRefusal(request, c.writes.Invoke(ctx, conn, request, resp))
 		result = resp.GetResult()
-		return stamps.check(request, err)
+		return stamps.check(request, explainLargeResult(err, request, ErrResultLost))
 	})
+	c.metrics.writes.observe(stamps.began, err)
 	return result, err
 }
 
-// Read returns the result of StateMachine.Query in the region of key.
+// Read returns the result of StateMachine.Query in the region of key. It waits for a slow query
+// until ctx is done, or for 30 s if ctx has no deadline. The query's context then ends too.
 func (c *Client) Read(ctx context.Context, table, key string, query []byte) (value []byte, err error) {
 	return c.ReadWithSchema(ctx, table, key, fixed(query))
 }
@@ -171,15 +115,25 @@ func (c *Client) Read(ctx context.Context, table, key string, query []byte) (val
 func (c *Client) ReadWithSchema(ctx context.Context, table, key string, encode Encoder) (value []byte, err error) {
 	ctx, cancel := transfer.WithDefaultTimeout(frontend.AsRead(ctx), retryTime)
 	defer cancel()
-	err = c.do(ctx, c.readThrottle, table, key, encode, func(ctx context.Context, conn *grpc.ClientConn, route *datanode.Route, query []byte) error {
-		resp, err := datanodepb.NewDatanodeClient(conn).Read(ctx, &datanodepb.ReadRequest{Route: route, Key: []byte(key), Query: query})
-		value = resp.GetValue()
-		return err
-	})
+	began := time.Now()
+	err = c.do(ctx, c.readThrottle, table, key, encode, reader(&c.metrics.reads, key, false, &value))
+	c.metrics.reads.observe(began, err)
 	return value, err
 }
 
-// followerTimeout is how long ReadFromFollower waits before it asks the leader.
+// reader returns an attempt of a read, which stores its result in value.
+func reader(metrics *callMetrics, key string, allowFollower bool, value *[]byte) nodeCall {
+	return func(ctx context.Context, conn *grpc.ClientConn, route *datanode.Route, query []byte) error {
+		metrics.attempts.Inc()
+		request := &datanodepb.ReadRequest{Route: route, Key: []byte(key), Query: query, AllowFollower: allowFollower, AwaitsSlowQuery: true}
+		resp, err := datanodepb.NewDatanodeClient(conn).Read(ctx, request)
+		*value = resp.GetValue()
+		return explainLargeResult(err, request, ErrRefused)
+	}
+}
+
+// followerTimeout is how long ReadFromFollower waits before it asks the leader, unless the
+// follower runs a slow query for it.
 const followerTimeout = time.Second
 
 // ReadFromFollower is like Read, but asks a follower first. That relieves the leader, and works
@@ -188,14 +142,14 @@ const followerTimeout = time.Second
 //
 // It prefers the followers in the client's zone: see NewClient and frontend.Frontend.TryFollower.
 func (c *Client) ReadFromFollower(ctx context.Context, table, key string, query []byte) (value []byte, err error) {
-	limited, cancel := context.WithTimeout(ctx, followerTimeout)
+	ctx, cancel := transfer.WithDefaultTimeout(ctx, retryTime)
 	defer cancel()
-	err = c.frontend.TryFollower(limited, frontend.TableName(table), frontend.Key(key), c.sender(c.readThrottle, fixed(query),
-		func(ctx context.Context, conn *grpc.ClientConn, route *datanode.Route, query []byte) error {
-			resp, err := datanodepb.NewDatanodeClient(conn).Read(ctx, &datanodepb.ReadRequest{Route: route, Key: []byte(key), Query: query, AllowFollower: true})
-			value = resp.GetValue()
-			return err
-		}))
+	began := time.Now()
+	attempt, cancelAttempt := transfer.Attempt(ctx, followerTimeout)
+	send := c.sender(c.readThrottle, fixed(query), reader(&c.metrics.followerReads, key, true, &value))
+	err = c.frontend.TryFollower(attempt, c.tableName(table), frontend.Key(key), send)
+	cancelAttempt()
+	c.metrics.followerReads.observe(began, err)
 	if err == nil || errors.Is(err, ErrRefused) || errors.Is(err, client.ErrThrottled) {
 		return value, err
 	}
@@ -206,7 +160,7 @@ func (c *Client) ReadFromFollower(ctx context.Context, table, key string, query 
 type nodeCall func(ctx context.Context, conn *grpc.ClientConn, route *datanode.Route, data []byte) error
 
 func (c *Client) do(ctx context.Context, t *throttle, table, key string, encode Encoder, call nodeCall) error {
-	return c.frontend.DoWithSchema(ctx, frontend.TableName(table), frontend.Key(key), c.sender(t, encode, call))
+	return c.frontend.DoWithSchema(ctx, c.tableName(table), frontend.Key(key), c.sender(t, encode, call))
 }
 
 // connect returns the connection to a node, or an error if it is known to be down. A failed call
@@ -243,9 +197,10 @@ func (c *Client) sender(t *throttle, encode Encoder, call nodeCall) frontend.Sch
 			return throttled
 		}
 		mayBeStored = t == c.writeThrottle
-		for _, known := range []*metasrv.Error{ErrRefused, ErrResultLost, ErrDataVersion, metasrv.ErrNodeLacksAbility} {
+		for _, known := range []*metasrv.Error{ErrRefused, ErrResultLost, ErrDataVersion, ErrKeyChanged, metasrv.ErrNodeLacksAbility} {
 			if client.Reason(err) == known.Reason {
-				return known.With("%s", status.Convert(err).Message())
+				refusal := status.Convert(err)
+				return WithCode(codeIn(refusal), known.With("%s", refusal.Message()))
 			}
 		}
 		return err

@@ -6,9 +6,11 @@ import (
 	"iter"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
@@ -29,14 +31,16 @@ const (
 // Scan returns the rows with start <= key < end, in the order of their keys. An empty end is no
 // limit. The datanodes need an Engine or a Scanner. An error is the last element.
 //
-// Scan reads page by page, and goes on through failovers and splits. It returns each key once, and
-// sees all writes that were acknowledged before it began. It may see later ones.
+// Scan reads page by page, and goes on through failovers and splits. It sees all writes that were
+// acknowledged before it began, and may see later ones. A key with several rows has one element for
+// each, in the order of the Scanner. These rows are from one moment, however large the key is: see
+// ErrKeyChanged. Scan holds at most 64 MiB of a large key in memory.
 //
 // At the table's read limit, Scan waits between pages. It returns a client.ThrottledError only if
 // ctx ends too soon for that.
 func (c *Client) Scan(ctx context.Context, table, start, end string) iter.Seq2[Row, error] {
 	return func(yield func(Row, error) bool) {
-		s := &tableScan{c: c, table: frontend.TableName(table), start: start, end: end, yield: yield}
+		s := &tableScan{c: c, table: c.tableName(table), start: start, end: end, yield: yield}
 		err := s.run(frontend.AsRead(ctx))
 		for errors.Is(err, metasrv.ErrRegionNotFound) {
 			err = s.run(frontend.AsRead(ctx))
@@ -58,9 +62,10 @@ type tableScan struct {
 
 // regionCursor has the rest of a region's last page.
 type regionCursor struct {
-	region                  metasrv.RegionID
-	rows                    []Row
-	more                    bool
+	region metasrv.RegionID
+	rows   []Row
+	// If endsInLargeKey is true, the last row has only the key, and stands for all rows of it.
+	endsInLargeKey, more    bool
 	pageBytes, maxPageBytes int
 }
 
@@ -110,9 +115,16 @@ func (s *tableScan) merge(ctx context.Context, regions []metasrv.RegionID) error
 	for len(cursors) > 0 {
 		c := cursors[len(cursors)-1]
 		row := c.rows[0]
-		cursors, c.rows, s.start = cursors[:len(cursors)-1], c.rows[1:], row.Key+"\x00"
-		if s.stopped = !s.yield(row, nil); s.stopped {
-			return nil
+		cursors = cursors[:len(cursors)-1]
+		c.rows = c.rows[1:]
+		s.start = row.Key + "\x00"
+		if len(c.rows) == 0 && c.endsInLargeKey {
+			err = s.yieldLargeKey(ctx, c.region, row.Key)
+		} else {
+			s.stopped = !s.yield(row, nil)
+		}
+		if err != nil || s.stopped {
+			return err
 		}
 		if len(c.rows) == 0 && c.more { // a page never ends within a key
 			if err := s.fetch(ctx, c); err != nil {
@@ -142,18 +154,48 @@ func (s *tableScan) openCursors(ctx context.Context, regions []metasrv.RegionID)
 
 func (s *tableScan) fetch(ctx context.Context, c *regionCursor) error {
 	c.pageBytes = min(max(2*c.pageBytes, minPageBytes), c.maxPageBytes)
-	read := func(ctx context.Context, conn *grpc.ClientConn, route *datanode.Route, _ []byte) error {
-		request := &datanodepb.ScanRequest{Route: route, Start: []byte(s.start), End: []byte(s.end), MaxBytes: uint32(c.pageBytes)}
-		page, err := datanodepb.NewDatanodeClient(conn).Scan(ctx, request)
-		c.rows, c.more = rowsOf(page.GetRows()), page.GetMore()
+	request := &datanodepb.ScanRequest{Start: []byte(s.start), End: []byte(s.end), MaxBytes: uint32(c.pageBytes), AcceptsLargeKey: true}
+	page, err := s.fetchPage(ctx, request, s.inRegion(c.region))
+	if err != nil {
 		return err
 	}
+	c.rows = rowsOf(page.GetRows())
+	c.more = page.GetMore()
+	if c.endsInLargeKey = page.LargeKey != nil; c.endsInLargeKey {
+		c.rows = append(c.rows, Row{Key: string(page.GetLargeKey())})
+	}
+	return nil
+}
+
+// dispatcher sends a request to a region leader, with retries.
+type dispatcher func(context.Context, frontend.SchemaSender) error
+
+func (s *tableScan) inRegion(region metasrv.RegionID) dispatcher {
+	return func(ctx context.Context, send frontend.SchemaSender) error {
+		return s.c.frontend.DoInRegion(ctx, s.table, region, send)
+	}
+}
+
+// fetchPage sends a request without a route. It waits for the table's limit.
+func (s *tableScan) fetchPage(ctx context.Context, request *datanodepb.ScanRequest, dispatch dispatcher) (page *datanodepb.ScanResponse, err error) {
+	metrics := &s.c.metrics.scans
+	read := func(ctx context.Context, conn *grpc.ClientConn, route *datanode.Route, _ []byte) (err error) {
+		metrics.attempts.Inc()
+		routed := proto.CloneOf(request)
+		routed.Route = route
+		page, err = datanodepb.NewDatanodeClient(conn).Scan(ctx, routed)
+		return explainLargeResult(err, routed, ErrRefused)
+	}
 	for {
+		began := time.Now()
 		limited, cancel := transfer.WithDefaultTimeout(ctx, retryTime)
-		err := s.c.frontend.DoInRegion(limited, s.table, c.region, s.c.sender(s.c.readThrottle, fixed(nil), read))
+		err := dispatch(limited, s.c.sender(s.c.readThrottle, fixed(nil), read))
 		cancel()
+		if !errors.Is(err, metasrv.ErrRegionNotFound) { // the scan goes on in the new regions
+			metrics.observe(began, err)
+		}
 		if throttled, ok := client.AsThrottled(err); !ok || !throttled.Wait(ctx) {
-			return err
+			return page, err
 		}
 	}
 }

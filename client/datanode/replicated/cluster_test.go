@@ -53,9 +53,22 @@ func (c counters) Apply(key string, value []byte) ([]byte, error) {
 	return c.Query(key, nil)
 }
 
-func (c counters) Query(key string, _ []byte) ([]byte, error) { return fmt.Append(nil, c[key]), nil }
-func (c counters) Snapshot(w io.Writer) error                 { return json.NewEncoder(w).Encode(c) }
-func (c counters) Restore(r io.Reader) error                  { return json.NewDecoder(r).Decode(&c) }
+// Query first sleeps if query is a duration.
+func (c counters) Query(key string, query []byte) ([]byte, error) {
+	time.Sleep(durationOf(query))
+	return fmt.Append(nil, c[key]), nil
+}
+
+func durationOf(query []byte) time.Duration {
+	if len(query) == 0 {
+		return 0
+	}
+	d, _ := time.ParseDuration(string(query))
+	return d
+}
+
+func (c counters) Snapshot(w io.Writer) error { return json.NewEncoder(w).Encode(c) }
+func (c counters) Restore(r io.Reader) error  { return json.NewDecoder(r).Decode(&c) }
 
 const memberHost, frontendHost = "10.0.0.100", "10.0.0.200"
 
@@ -156,7 +169,7 @@ func (c *cluster) runWithNodes(zones []string, test func(t *testing.T, c *cluste
 	}()
 	own := c.clientConfig(c.net.Host(frontendHost))
 	var err error
-	c.Client, err = newClient(own, own.DialOptions, true, "")
+	c.Client, err = ClientConfig{Metasrv: own, DialOptions: own.DialOptions, StreamWrites: true}.NewClient()
 	c.must(err)
 	defer c.Close()
 	test(c.t, c)
@@ -274,8 +287,12 @@ func (c *cluster) count(writes int, value []byte) (last string) {
 }
 
 // metric returns a counter of the running process of n, or the count of a histogram with labels.
-func (c *cluster) metric(n *node, name string, labels ...string) (sum int) {
-	families, err := n.metrics.Gather()
+func (c *cluster) metric(n *node, name string, labels ...string) int {
+	return c.metricIn(n.metrics, metricPrefix+name, labels...)
+}
+
+func (c *cluster) metricIn(registry *prometheus.Registry, name string, labels ...string) (sum int) {
+	families, err := registry.Gather()
 	c.must(err)
 	for _, family := range families {
 		for _, m := range family.GetMetric() {
@@ -283,7 +300,7 @@ func (c *cluster) metric(n *node, name string, labels ...string) (sum int) {
 			for _, label := range m.GetLabel() {
 				values = append(values, label.GetValue())
 			}
-			if family.GetName() == metricPrefix+name && slices.Equal(values, labels) {
+			if family.GetName() == name && slices.Equal(values, labels) {
 				sum += int(m.GetCounter().GetValue()+m.GetGauge().GetValue()) + int(m.GetHistogram().GetSampleCount())
 			}
 		}

@@ -122,6 +122,9 @@ func (r *replica) checkSnapshotMayBegin(bytes, others int64) error {
 // receiveSnapshot installs the snapshot whose parts next returns. The replica has its place in the
 // queue.
 func (r *replica) receiveSnapshot(ctx context.Context, next func() ([]byte, error), install installer) error {
+	if err := r.checkNoSlowQuery(); err != nil {
+		return err
+	}
 	began := time.Now()
 	room := roomForCopies(r.s.storage.diskUsage())
 	limiter := r.intakeLimiter()
@@ -144,7 +147,14 @@ func (r *replica) receiveSnapshot(ctx context.Context, next func() ([]byte, erro
 		}
 		return part, checkRoom(r.s.storage.diskUsage(), int64(len(part)))
 	}}
-	err := r.backend.readSnapshot(parts, install)
+	err := r.backend.readSnapshot(parts, func(end datanode.Position, replace func() error) error {
+		// install would wait for a slow query with the locks that a new role needs.
+		if broken = r.lockQueries(ctx); broken != nil {
+			return broken
+		}
+		r.queries.unlock()
+		return install(end, replace)
+	})
 
 	in.mu.Lock()
 	defer in.mu.Unlock()

@@ -141,7 +141,7 @@ func inspectReplica(r *replica) (found inspectedReplica, err error) {
 		Route: &datanode.Route{LeaderEpoch: state.Epoch}, PreviousEpoch: state.LogEnd.Epoch, PreviousSequence: state.LogEnd.Seq,
 		Complete: true, CommittedSequence: state.LogEnd.Seq,
 	})
-	err = cmp.Or(err, r.applyCommitted(state.LogEnd.Seq), r.backend.scan("", "", func(key string, value []byte) bool {
+	err = cmp.Or(err, r.applyCommitted(r.ctx, state.LogEnd.Seq), r.backend.scan("", "", func(key string, value []byte) bool {
 		found.state += fmt.Sprintf(" %s=%s", key, value)
 		return true
 	}))

@@ -2,6 +2,7 @@ package replicated
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -18,6 +19,8 @@ import (
 	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
+
+var errMachineReplaced = errors.New("the machine was replaced during the read")
 
 // diskBackend keeps the state of a replica in an Engine. The snapshot file has only the header of
 // the last checkpoint, which the engine may be ahead of.
@@ -170,7 +173,19 @@ func (b *diskBackend) keepPosition(p datanode.Position) error {
 	return b.engine.sync()
 }
 
-func (b *diskBackend) query(read Read) ([]byte, error) { return b.machine.Load().Query(read) }
+func (b *diskBackend) query(read Read) ([]byte, error) {
+	m := b.machine.Load()
+	if !m.acquire() {
+		return nil, errMachineReplaced
+	}
+	defer m.release()
+	result, err := m.Query(read)
+	return bytes.Clone(result), err
+}
+
+func (b *diskBackend) scanned() scannedState {
+	return scannedState{scan: b.scan, closed: b.machine.Load().ctx, scansSnapshot: true}
+}
 
 func (b *diskBackend) scan(start, end string, yield func(string, []byte) bool) error {
 	v, err := b.view()
@@ -181,14 +196,14 @@ func (b *diskBackend) scan(start, end string, yield func(string, []byte) bool) e
 	return v.scan(start, end, yield)
 }
 
-func (b *diskBackend) size() (bytes uint64) {
+func (b *diskBackend) size() (total uint64) {
 	for _, m := range []*openMachine{b.machine.Load(), b.incoming.Load()} {
 		if m.acquire() {
-			bytes += m.Size()
+			total += m.Size()
 			m.release()
 		}
 	}
-	return bytes
+	return total
 }
 
 func (b *diskBackend) snapshotBytes() int64 {

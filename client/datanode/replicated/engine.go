@@ -1,8 +1,10 @@
 package replicated
 
 import (
+	"context"
 	"errors"
 	"io"
+	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
@@ -13,6 +15,9 @@ import (
 // ErrEngineFailed marks an error as a failure of the storage engine, and not as a refusal of the
 // request. Wrap it around I/O errors in Apply and Query. The replica then stops and is rebuilt, and
 // the client retries on another one.
+//
+// For a full disk, wrap syscall.ENOSPC instead, also if your library has an error of its own for
+// that. After such an error of Apply, Load or Sync, the datanode waits for space and keeps its rows.
 var ErrEngineFailed = errors.New("the storage engine has failed")
 
 // ErrEngineDamaged says that the files of an engine are too damaged to open it. Wrap it around such
@@ -25,12 +30,21 @@ var ErrEngineDamaged = errors.New("the storage engine is damaged")
 // Engine is a storage engine that keeps its own files, for RunEngine. Its machines may share one
 // database, or have one each. It must be safe for concurrent use. If it is an io.Closer, it is
 // closed after all machines.
+//
+// The kit finds optional methods by their names, and ignores a misspelt one. So assert each
+// optional interface:
+//
+//	var _ replicated.SplittableEngine = (*engine)(nil)
 type Engine interface {
 	// Open opens a machine, which is empty unless the engine has data under its name.
 	Open(info MachineInfo) (DiskMachine, error)
 	// Sync makes all completed calls of Apply, Load and Drop durable. No other call needs to sync,
 	// because the kit keeps the log until then. After an ENOSPC, it is called again, and must then
 	// write all that it has missed. Any other error ends RunEngine.
+	//
+	// Sync runs beside the calls of machines, including Close. It owes nothing to a machine that is
+	// closed before it returns, and must not fail because of one: the kit keeps that machine's log.
+	// For a machine that is open again, it covers all that Applied has reported.
 	Sync() error
 	// Drop deletes the data of a machine that is not open, if there is any. The kit deletes its
 	// Dir.
@@ -57,6 +71,17 @@ type SplittableEngine interface {
 	KeysAreIndependent()
 }
 
+// ConcurrentEngine is an Engine whose machines can be read while they apply a batch, so that a slow
+// query delays no write. Each Query must then read one consistent state that has all completed
+// calls of Apply, as a snapshot or a read transaction does. Reads stay linearizable.
+//
+// A Query may see rows of a newer schema than Read.Schema. If it may have seen a newer data version
+// than Read.DataVersion, the kit discards its result, and the client retries.
+type ConcurrentEngine interface {
+	// QueriesRunBesideApply only marks the type. It is never called.
+	QueriesRunBesideApply()
+}
+
 // SchemaEngine is an Engine whose tables can be changed. Its machines get the schema with each
 // request. Their rows must name columns by id, because they outlive their schema.
 type SchemaEngine interface {
@@ -79,8 +104,9 @@ type MachineInfo struct {
 	ReportDamage func(error)
 }
 
-// DiskMachine is the data of one replica in an Engine. Calls of Query may overlap. Size and the
-// methods of a Snapshot run beside all calls. If it is an io.Closer, it is closed after all calls.
+// DiskMachine is the data of one replica in an Engine. Calls of Query and Snapshot may overlap each
+// other. They never overlap Apply, except for the Query of a ConcurrentEngine. Size and the methods
+// of a Snapshot run beside all calls. If it is an io.Closer, it is closed after all calls.
 type DiskMachine interface {
 	// Applied returns the Position of the last Batch in the data, or zero.
 	Applied() (datanode.Position, error)
@@ -93,7 +119,8 @@ type DiskMachine interface {
 	// Snapshot returns the current rows. It must not copy them, because writes wait for the call.
 	Snapshot() (Snapshot, error)
 	// Load adds some rows of another machine's Snapshot, in the order of their keys. It need not be
-	// atomic. Load may keep rows.
+	// atomic. Load may keep rows. The rows of one key may be divided among several calls. After the
+	// last call, the machine gets its position from a Batch without writes.
 	Load(rows []Row) error
 	// Size estimates the bytes that the machine has outside its Dir.
 	Size() uint64
@@ -117,15 +144,26 @@ type Batch struct {
 type Write struct {
 	Key   string
 	Value []byte
+	// Position is the write's entry in the log, the same on all replicas and in each replay. The
+	// positions of a key rise by their Compare, also through splits and merges. They begin
+	// again in a table that is restored from a backup.
+	Position datanode.Position
+	// Time is when the region leader has logged the write, in whole milliseconds and in UTC. It is
+	// the same on all replicas and in each replay. It falls if the next leader's clock is behind.
+	Time time.Time
 	// Apply may set Result for the client. Or it sets Refusal, and changes nothing for this write.
+	// A Refusal may have a code of WithCode.
 	Result  []byte
 	Refusal error
 }
 
 // Read is a request of Client.Read.
 type Read struct {
-	Key   string
-	Query []byte
+	// Context ends when the caller has gone, or the replica stops. Query should then return, with
+	// any error.
+	Context context.Context
+	Key     string
+	Query   []byte
 	// Schema is set for a SchemaEngine.
 	Schema *metasrvpb.TableSchema
 	// DataVersion is the version of the last Batch.
@@ -142,7 +180,8 @@ type Row struct {
 // verify. There it runs like Query.
 type Scanner interface {
 	// Scan calls yield for the rows with start <= key < end, in the bytewise order of their keys,
-	// until it returns false. An empty end is no limit. yield doesn't keep value.
+	// until it returns false. An empty end is no limit. yield doesn't keep value. A key with several
+	// rows gets one call for each, in an order that depends only on the state.
 	Scan(start, end string, yield func(key string, value []byte) bool) error
 }
 

@@ -190,7 +190,9 @@ func (s source) replay(ctx context.Context, p *progress, last uint64, to applier
 
 // awaitSettled waits briefly until the source has applied its current log.
 func (s source) awaitSettled(ctx context.Context) {
-	for began, end := time.Now(), s.LogEnd(); !s.settle(end) && time.Since(began) < commitTimeout; {
+	limited, cancel := context.WithTimeout(ctx, commitTimeout)
+	defer cancel()
+	for began, end := time.Now(), s.LogEnd(); !s.settle(limited, end) && time.Since(began) < commitTimeout; {
 		if !sleep.For(ctx, max(commitPollInterval, time.Since(began)/2)) { // a wide table has many waiters
 			return
 		}

@@ -194,7 +194,7 @@ func TestClosedReplicaKeepsOnlyItsOwnLog(t *testing.T) {
 	}
 	r := n.replica(1)
 	n.follow(r, 0, 1, 40, entries...)
-	n.must(r.applyCommitted(40))
+	n.must(r.applyCommitted(r.ctx, 40))
 	n.must(r.backend.checkpoint())
 	n.replica(2)
 	n.restart()

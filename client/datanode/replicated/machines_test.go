@@ -59,7 +59,7 @@ func (f *faults) before(method string) error {
 
 func (c counters) Scan(start, end string, yield func(string, []byte) bool) error {
 	for _, key := range slices.Sorted(maps.Keys(c)) {
-		if start <= key && (end == "" || key < end) && !yield(key, fmt.Append(nil, c[key])) {
+		if start <= key && (end == "" || key < end) && !(yield(key, fmt.Append(nil, c[key])) && yieldFiller(key, c[key], yield)) {
 			break
 		}
 	}
@@ -240,7 +240,7 @@ func fileEngineProgram() program {
 }
 
 func (n *localNode) start() {
-	n.service = &service{program: n.program, process: process{metrics: newMetrics(), logger: slog.New(slog.DiscardHandler), fail: func(error) {}}}
+	n.service = &service{program: n.program, process: process{metrics: newMetrics(), logger: slog.New(slog.DiscardHandler), fail: func(error) {}, queries: &slowQueries{}}}
 	var cfg Config
 	cfg.ID, cfg.Dir, cfg.Addr, cfg.Logger = 1, n.dir, "127.0.0.1:1", n.logger
 	cfg.Metasrv = client.Config{Endpoints: []string{cfg.Addr}, DialOptions: (&cluster{}).clientConfig(new(memnet.Net).Host("10.0.0.1")).DialOptions}

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -73,13 +74,31 @@ func (m *memoryMachine) apply(b Batch) error {
 	m.setSchema(b.Schema)
 	for i := range b.Writes {
 		running = &b.Writes[i]
-		result, err := m.Apply(running.Key, bytes.Clone(running.Value))
+		result, err := m.applyWrite(*running)
 		running.Result, running.Refusal = bytes.Clone(result), err
 		if running = nil; errors.Is(err, ErrEngineFailed) {
 			return err
 		}
 	}
 	return nil
+}
+
+func (m *memoryMachine) applyWrite(w Write) ([]byte, error) {
+	w.Value = bytes.Clone(w.Value)
+	if machine, ok := m.StateMachine.(WriteApplier); ok {
+		return machine.ApplyWrite(w)
+	}
+	return m.Apply(w.Key, w.Value)
+}
+
+// query returns a copy of the result.
+func (m *memoryMachine) query(ctx context.Context, key string, query []byte) (result []byte, err error) {
+	if machine, ok := m.StateMachine.(ContextQuerier); ok {
+		result, err = machine.QueryContext(ctx, key, query)
+	} else {
+		result, err = m.Query(key, query)
+	}
+	return bytes.Clone(result), err
 }
 
 func (m *memoryMachine) writeTo(w io.Writer) error {
@@ -183,11 +202,15 @@ func (b *memoryBackend) measureFile() {
 }
 
 func (b *memoryBackend) query(read Read) ([]byte, error) {
+	b.r.mu.RLock()
+	defer b.r.mu.RUnlock()
 	if b.StateMachine == nil {
 		return nil, ErrEngineFailed
 	}
-	return b.Query(read.Key, read.Query)
+	return b.memoryMachine.query(read.Context, read.Key, read.Query)
 }
+
+func (b *memoryBackend) scanned() scannedState { return scannedState{scan: b.scan, closed: b.r.ctx} }
 
 func (b *memoryBackend) scan(start, end string, yield func(string, []byte) bool) error {
 	b.r.mu.RLock()

@@ -34,24 +34,32 @@ type metrics struct {
 
 type requestMetrics struct{ ok, refused, throttled, failed prometheus.Observer }
 
+func durationBuckets() []float64 { return prometheus.ExponentialBuckets(0.000125, 2, 17) }
+
+func newRequestDurations(prefix, help string) *prometheus.HistogramVec {
+	options := prometheus.HistogramOpts{Name: prefix + "request_duration_seconds", Help: help, Buckets: durationBuckets()}
+	return prometheus.NewHistogramVec(options, []string{"kind", "result"})
+}
+
+func requestMetricsOf(durations *prometheus.HistogramVec, kind string) requestMetrics {
+	with := func(result string) prometheus.Observer { return durations.WithLabelValues(kind, result) }
+	return requestMetrics{with("ok"), with("refused"), with("throttled"), with("failed")}
+}
+
 func newMetrics() *metrics {
 	registry := prometheus.NewRegistry()
-	factory, buckets := promauto.With(registry), prometheus.ExponentialBuckets(0.000125, 2, 17)
+	factory := promauto.With(registry)
 	counter := func(name, help string) prometheus.Counter {
 		return factory.NewCounter(prometheus.CounterOpts{Name: metricPrefix + name, Help: help})
 	}
-	durations := factory.NewHistogramVec(prometheus.HistogramOpts{
-		Name: metricPrefix + "request_duration_seconds", Help: "Time for the requests of frontends.", Buckets: buckets,
-	}, []string{"kind", "result"})
-	requests := func(kind string) requestMetrics {
-		with := func(result string) prometheus.Observer { return durations.WithLabelValues(kind, result) }
-		return requestMetrics{with("ok"), with("refused"), with("throttled"), with("failed")}
-	}
+	durations := newRequestDurations(metricPrefix, "Time for the requests of frontends.")
+	registry.MustRegister(durations)
+	requests := func(kind string) requestMetrics { return requestMetricsOf(durations, kind) }
 	return &metrics{
 		registry: registry,
 		writes:   requests("write"), reads: requests("read"), followerReads: requests("follower_read"), scans: requests("scan"),
 		syncs: factory.NewHistogram(prometheus.HistogramOpts{
-			Name: metricPrefix + "log_sync_duration_seconds", Help: "Time to write and sync a batch of the log.", Buckets: buckets,
+			Name: metricPrefix + "log_sync_duration_seconds", Help: "Time to write and sync a batch of the log.", Buckets: durationBuckets(),
 		}),
 		logBytes:           counter("log_written_bytes_total", "Bytes of the records written to the log."),
 		appliedEntries:     counter("applied_entries_total", "Log entries applied to state machines."),

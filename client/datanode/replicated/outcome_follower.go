@@ -25,7 +25,7 @@ func (r *replica) adoptLeaderOutcomes(request *datanodepb.AppendRequest, matched
 		return nil
 	case request.GetRecheckOutcomes():
 		r.decideThrough.Store(min(theirs.GetLastSequence(), matched))
-		return r.applyCommitted(matched)
+		return r.applyCommitted(r.ctx, matched)
 	case theirs.GetAfterSequence() > known && !contacted: // the leader hasn't noticed the restart, and sends all next time
 		return nil
 	case theirs.GetAfterSequence() > known:

@@ -7,7 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
+	"time"
 
 	"github.com/metasrv/metasrv/catalog/schema"
 	"github.com/metasrv/metasrv/client/datanode"
@@ -139,7 +139,10 @@ func (p *progress) newWrites(entries []*datanodepb.Entry, f *outcomeChecker) []W
 		if e.GetDataVersion() > p.version || i > 0 && f.needsOwnBatch(seq, e) || p.isRetry(e, entries[:i]) {
 			break
 		}
-		writes = append(writes, Write{Key: string(e.GetKey()), Value: e.GetValue(), Refusal: f.recordedRefusal(seq)})
+		writes = append(writes, Write{
+			Key: string(e.GetKey()), Value: e.GetValue(), Refusal: f.recordedRefusal(seq),
+			Position: datanode.Position{Epoch: e.GetEpoch(), Seq: seq}, Time: time.UnixMilli(e.GetTimeMs()).UTC(),
+		})
 	}
 	return writes
 }
@@ -222,7 +225,7 @@ func (p *progress) record(e *datanodepb.Entry, seq uint64, w Write, f *outcomeCh
 			p.refusals.after = seq
 		}
 	default:
-		outcome = writeids.Outcome{Kind: writeids.Refused, Data: []byte(strings.ToValidUTF8(w.Refusal.Error(), "?"))}
+		outcome = writeids.Outcome{Kind: writeids.Refused, Data: encodeRefusal(w.Refusal)}
 		p.refusals.add(seq)
 		f.noteRefused(seq, w.Refusal, outcome.Data)
 		f.noteDecided(seq, e)

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog/schema"
@@ -26,7 +25,7 @@ func (s *service) catchUpForRead(ctx context.Context, route *datanode.Route) (r 
 		return 0, nil
 	})
 	if err == nil {
-		err = r.applyThrough(end)
+		err = r.applyThrough(ctx, end)
 	}
 	return r, end, err
 }
@@ -37,16 +36,21 @@ func (s *service) readAsLeader(ctx context.Context, request *datanodepb.ReadRequ
 		return nil, err
 	}
 	s.recordKey(request.GetRoute(), request.GetKey())
-	value, err := r.query(end, request)
+	value, err := r.query(ctx, end, request)
 	return value, cmp.Or(r.confirmOutcomes(ctx), err)
 }
 
 // readAsFollower refuses a key with an unapplied write. An in-sync follower stores each write
 // before it is acknowledged, so it then returns the current value.
-func (s *service) readAsFollower(_ context.Context, request *datanodepb.ReadRequest) ([]byte, error) {
+func (s *service) readAsFollower(ctx context.Context, request *datanodepb.ReadRequest) ([]byte, error) {
 	r, err := s.node.LookupInSync(request.GetRoute())
 	if err != nil {
 		return nil, err
+	}
+	if r.queries.waiting.Load() > 0 { // the query would queue behind that change
+		if err := r.checkNoSlowQuery(); err != nil {
+			return nil, err
+		}
 	}
 	p, end := r.current.Load(), r.LogEnd()
 	_, unapplied, err := r.log.Read(p.applied.Seq, end.Seq, batchBytes)
@@ -54,7 +58,15 @@ func (s *service) readAsFollower(_ context.Context, request *datanodepb.ReadRequ
 	if err != nil || p.applied.Seq+uint64(len(unapplied)) < end.Seq || slices.ContainsFunc(unapplied, hasKey) || s.takesSchemas && p.schema == nil {
 		return nil, metasrv.ErrNotReady.With("region %s: the follower has not applied its log yet", r.info.Region)
 	}
-	return r.query(p.applied, request)
+	return r.query(ctx, p.applied, request)
+}
+
+// checkNoSlowQuery returns an error while the state can't change because of a slow query.
+func (r *replica) checkNoSlowQuery() error {
+	if r.queries.isHeldBySlowQuery() {
+		return metasrv.ErrNotReady.With("the replica of region %s waits for a slow query", r.info.Region)
+	}
+	return nil
 }
 
 // checkReadable returns nil if the state has the entry end, and the schema of route.
@@ -72,19 +84,42 @@ func (r *replica) checkReadable(end datanode.Position, route *datanode.Route) er
 	return nil
 }
 
-func (r *replica) query(end datanode.Position, request *datanodepb.ReadRequest) (value []byte, err error) {
+// readableProgress waits for the batch that is being applied, and then calls checkReadable.
+func (r *replica) readableProgress(end datanode.Position, route *datanode.Route) (*frozenProgress, error) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	if err := r.checkReadable(end, request.GetRoute()); err != nil {
+	return r.current.Load(), r.checkReadable(end, route)
+}
+
+func (r *replica) query(ctx context.Context, end datanode.Position, request *datanodepb.ReadRequest) (value []byte, err error) {
+	interrupted := r.queries.run(ctx, request, func(ctx context.Context) { value, err = r.queryState(ctx, end, request) })
+	return value, cmp.Or(context.Cause(r.ctx), interrupted, err)
+}
+
+// queryState checks the state again after the query, which may have run beside Apply. So the
+// outcomes that it has seen are recorded, and its rows had the format that it has expected.
+func (r *replica) queryState(ctx context.Context, end datanode.Position, request *datanodepb.ReadRequest) (value []byte, err error) {
+	before, err := r.readableProgress(end, request.GetRoute())
+	if err != nil {
 		return nil, err
 	}
-	err = r.guard("Query", func() (err error) {
-		read := Read{Key: string(request.GetKey()), Query: request.GetQuery(), Schema: r.progress.schema, DataVersion: r.versionOf(r.current.Load())}
-		value, err = r.backend.query(read)
-		return r.refusalOf(err)
+	read := Read{Context: ctx, Key: string(request.GetKey()), Query: request.GetQuery(), Schema: before.schema, DataVersion: r.versionOf(before)}
+	var queryErr error
+	panicked := r.guard("Query", func() error {
+		value, queryErr = r.backend.query(read)
+		return nil
 	})
 	r.info.Units.Read(max(1, len(value)))
-	return bytes.Clone(value), err
+	after, err := r.readableProgress(end, request.GetRoute())
+	switch {
+	case err != nil || ctx.Err() != nil:
+		return nil, cmp.Or(err, ctx.Err())
+	case r.versionOf(after) != read.DataVersion:
+		return nil, metasrv.ErrNotReady.With("region %s: the data version has risen during the read", r.info.Region)
+	case errors.Is(queryErr, errMachineReplaced):
+		return nil, metasrv.ErrNotReady.With("region %s: %v", r.info.Region, queryErr)
+	}
+	return value, cmp.Or(panicked, r.refusalOf(queryErr))
 }
 
 // refusalOf converts the error of a read for the client.
@@ -98,37 +133,5 @@ func refusalOf(err error, fail func(error) error) error {
 	case errors.Is(err, ErrEngineFailed):
 		return fail(err)
 	}
-	return ErrRefused.With("%s", strings.ToValidUTF8(err.Error(), "?"))
-}
-
-func (s *service) scan(ctx context.Context, request *datanodepb.ScanRequest) (*datanodepb.ScanResponse, error) {
-	r, last, err := s.catchUpForRead(ctx, request.GetRoute())
-	if err != nil {
-		return nil, err
-	}
-	page, size, err := scanPage(request, r.backend.scan)
-	r.info.Units.Read(max(1, size))
-	return page, cmp.Or(r.confirmOutcomes(ctx), err, r.checkReadable(last, request.GetRoute()))
-}
-
-// scanPage returns the first rows that request asks for, and their size. scan is like Scanner.Scan.
-func scanPage(request *datanodepb.ScanRequest, scan func(start, end string, yield func(string, []byte) bool) error) (*datanodepb.ScanResponse, int, error) {
-	const rowOverhead = 16
-	page, start, end := &datanodepb.ScanResponse{}, string(request.GetStart()), string(request.GetEnd())
-	if end != "" && start >= end {
-		return page, 0, nil
-	}
-	size, maxBytes, lastKey := 0, int(min(cmp.Or(request.GetMaxBytes(), batchBytes), batchBytes)), ""
-	err := scan(start, end, func(key string, value []byte) bool {
-		if page.More = size >= maxBytes && key != lastKey; page.More {
-			return false
-		}
-		page.Rows = append(page.Rows, &datanodepb.Row{Key: []byte(key), Value: bytes.Clone(value)})
-		size, lastKey = size+len(key)+len(value)+rowOverhead, key
-		return size < maxMessageBytes
-	})
-	if size >= maxMessageBytes {
-		err = ErrRefused.With("the rows of key %.100q are too large for a scan", lastKey)
-	}
-	return page, size, err
+	return asRefused(err)
 }

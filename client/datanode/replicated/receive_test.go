@@ -76,7 +76,7 @@ func TestFollowerStoresDuringASnapshotAndKnowsRetries(t *testing.T) {
 		}
 		during := r.applied().Seq < 3
 		close(machine.gate)
-		if err := errors.Join(err, r.applyThrough(datanode.Position{Epoch: 3, Seq: 3}), r.Close()); err != nil || !during || machine.counters["key"] != 2 {
+		if err := errors.Join(err, r.applyThrough(r.ctx, datanode.Position{Epoch: 3, Seq: 3}), r.Close()); err != nil || !during || machine.counters["key"] != 2 {
 			t.Errorf("got %v, %v; a snapshot was in progress: %t", machine.counters, err, during)
 		}
 	})

@@ -38,13 +38,13 @@ type backend interface {
 	// the last batch but one has named a later one.
 	keepPosition(datanode.Position) error
 	close() error
-	// The caller of query has the read lock.
-	query(Read) ([]byte, error)
 	// afterApply returns work for which the turn must be kept, or nil. The caller has the turn.
 	afterApply(entries []*datanodepb.Entry) func()
 
 	// The other methods lock by themselves.
+	query(Read) ([]byte, error)
 	scan(start, end string, yield func(key string, value []byte) bool) error
+	scanned() scannedState
 	size() uint64
 	// snapshotBytes estimates what the state takes on the disk of a peer.
 	snapshotBytes() int64
@@ -86,6 +86,10 @@ type replica struct {
 	turn     *semaphore.Weighted
 	mu       sync.RWMutex
 	progress progress
+	// applying is held by the one caller that applies entries, or waits to do so. The order of the
+	// locks is applying, queries, turn and mu.
+	applying *semaphore.Weighted
+	queries  queryGate
 	// current is a copy of progress that needs no lock.
 	current atomic.Pointer[frozenProgress]
 	// checkpointSeq is the last entry of the durable state.
@@ -119,6 +123,8 @@ type replica struct {
 func (s *service) openReplica(info datanode.ReplicaInfo) (*replica, error) {
 	r := &replica{s: s, info: info, logger: s.logger.With("region_id", info.Region, "replica_id", info.ID), turn: semaphore.NewWeighted(1)}
 	r.ctx, r.stop = context.WithCancelCause(context.Background())
+	r.applying = semaphore.NewWeighted(1)
+	r.queries = queryGate{all: s.queries, closed: r.ctx, slots: newQuerySlots(s.queriesBesideApply), hasUnapplied: r.hasUnapplied}
 	r.table.Store(info.Table)
 	r.backend = s.newBackend(r)
 	s.storage.orphansMu.RLock()
@@ -205,6 +211,8 @@ func (r *replica) path(name string) string { return r.info.Dir + string(filepath
 
 func (r *replica) applied() datanode.Position { return r.current.Load().applied }
 
+func (r *replica) hasUnapplied() bool { return r.applied().Seq < r.LogEnd().Seq }
+
 // setProgress belongs to a new state, which is durable. r.mu is held.
 func (r *replica) setProgress(p progress) {
 	r.progress = p
@@ -247,6 +255,8 @@ func (r *replica) Drop() error { return r.Close() }
 func (r *replica) Close() error {
 	r.stop(errClosed)
 	r.s.storage.remove(r)
+	_ = r.queries.lock(context.Background()) // it fails only with its context
+	defer r.queries.unlock()
 	_ = r.turn.Acquire(context.Background(), 1) // it fails only with its context
 	defer r.turn.Release(1)
 	r.mu.Lock()

@@ -22,11 +22,17 @@ import (
 )
 
 // StateMachine is the data of one replica. Calls of Query and Snapshot may overlap, and all other
-// calls run alone. If it is an io.Closer, it is closed when it is discarded.
+// calls run alone. So the region's writes wait for a Query. If it is an io.Closer, it is closed
+// when it is discarded.
+//
+// The kit finds optional methods by their names, and ignores a misspelt one. So assert each
+// optional interface:
+//
+//	var _ replicated.ContextQuerier = (*store)(nil)
 type StateMachine interface {
 	// Apply executes a committed write. It runs on every replica, and again after a restart, so it
-	// must be deterministic. An error refuses the write, and must leave the state unchanged. Only
-	// an ErrEngineFailed stops the replica. Apply may keep value.
+	// must be deterministic. An error refuses the write, and must leave the state unchanged. It may
+	// have a code of WithCode. Only an ErrEngineFailed stops the replica. Apply may keep value.
 	Apply(key string, value []byte) (result []byte, err error)
 	// Query executes a read. Its errors are like those of Apply. A panic fails only the request.
 	Query(key string, query []byte) ([]byte, error)
@@ -34,6 +40,18 @@ type StateMachine interface {
 	Snapshot(w io.Writer) error
 	// Restore reads a snapshot into an empty state machine.
 	Restore(r io.Reader) error
+}
+
+// ContextQuerier is a StateMachine whose queries can be cancelled.
+type ContextQuerier interface {
+	// QueryContext is called instead of Query. ctx is as in Read.Context.
+	QueryContext(ctx context.Context, key string, query []byte) ([]byte, error)
+}
+
+// WriteApplier is a StateMachine that needs the log position or the time of its writes.
+type WriteApplier interface {
+	// ApplyWrite is called instead of Apply, under the same rules.
+	ApplyWrite(w Write) (result []byte, err error)
 }
 
 // SnapshotPreparer is a StateMachine that can write a snapshot beside later writes. RunShared then
@@ -44,11 +62,13 @@ type SnapshotPreparer interface {
 	PrepareSnapshot() func(io.Writer) error
 }
 
-// ErrRefused is the error of Client for an error of Apply or Query. It has their message.
+// ErrRefused is the error of Client for an error of Apply or Query. It has their message, and
+// CodeOf returns their code. It also refuses a read whose result has more than 64 MiB.
 var ErrRefused = &metasrv.Error{Kind: metasrv.KindFailedPrecondition, Reason: "REFUSED"}
 
-// ErrResultLost is the error of Client.Write for a write that an Engine has executed once, if both
-// the response and the region leader's memory were lost. Read the key to learn the outcome.
+// ErrResultLost is the error of Client.Write for a write that was executed once, but whose result
+// can't be returned. Either it has more than 64 MiB, or the datanode of an Engine has crashed before
+// its response. Read the key to learn the outcome.
 var ErrResultLost = &metasrv.Error{Kind: metasrv.KindFailedPrecondition, Reason: "RESULT_LOST"}
 
 const (
@@ -120,6 +140,7 @@ type program struct {
 	// openEngine is nil for a StateMachine.
 	openEngine                   func(dir string) (Engine, error)
 	takesSchemas, splits, hashes bool
+	queriesBesideApply           bool
 	// diskUsage measures the disk of the data folder.
 	diskUsage func(*datanode.Folder) datanode.DiskUsage
 	// afterSync runs after each sync of the log, so that a test can slow it down. It may be nil.
@@ -145,6 +166,8 @@ func engineProgram[E Engine](open func(dir string) (E, error)) program {
 		takesSchemas: implements[E, SchemaEngine](),
 		splits:       implements[E, SplittableEngine](),
 		hashes:       true,
+
+		queriesBesideApply: implements[E, ConcurrentEngine](),
 	}
 }
 

@@ -87,9 +87,15 @@ func runDatanode(ctx context.Context, cfg Config, p program) (err error) {
 		err = context.Cause(running)
 	}
 	if err != nil || s.failed.Load() {
-		return errors.Join(err, s.close())
+		return errors.Join(err, s.closeUnlessStuck())
 	}
 	return s.saveAndClose(saving)
+}
+
+func (s *service) closeUnlessStuck() error {
+	now, cancel := context.WithCancel(context.Background())
+	cancel()
+	return s.awaitUnlessStuck(now, s.close)
 }
 
 func (s *service) close() error {
@@ -128,6 +134,7 @@ func (s *service) open(cfg Config) (err error) {
 	s.versionSlots = semaphore.NewWeighted(maxVersionEntries)
 	s.pipelineBytes = semaphore.NewWeighted(cfg.nodePipelineBytes())
 	cfg.ReportProgram = s.reportProgram
+	cfg.ReportQueries = s.queries.report
 	cfg.WithoutAbilities |= s.missingAbilities()
 	if s.openEngine != nil {
 		cfg.MaxPrepareTime = cmp.Or(cfg.MaxPrepareTime, enginePrepareTime)
@@ -168,6 +175,9 @@ type process struct {
 	// fail stops the datanode. After an error, failed is true, and the stop saves no state.
 	fail   context.CancelCauseFunc
 	failed *atomic.Bool
+
+	queries *slowQueries
+	cursors *keyCursors
 }
 
 func newProcess(cfg Config, stop context.CancelCauseFunc) process {
@@ -180,7 +190,7 @@ func newProcess(cfg Config, stop context.CancelCauseFunc) process {
 	}
 	return process{
 		build: buildOf(cfg), metrics: newMetrics(), logger: cmp.Or(cfg.Logger, slog.Default()).With("node_id", cfg.ID),
-		streamsWrites: cfg.StreamWrites, fail: fail, failed: failed,
+		streamsWrites: cfg.StreamWrites, fail: fail, failed: failed, queries: &slowQueries{}, cursors: &keyCursors{},
 	}
 }
 
@@ -199,14 +209,18 @@ func (p *process) serve(cfg Config, register func(*grpc.Server), runNode func(wo
 	}
 	server := newServer(cfg.ServerOptions)
 	register(server)
-	work.Go(func() { p.fail(server.Serve(cfg.Listener)) })
+	var serving sync.WaitGroup
+	serving.Go(func() { p.fail(server.Serve(cfg.Listener)) })
 
 	err := runNode(&work)
 	stop()
 	defer time.AfterFunc(drainTimeout, abort).Stop()
 	defer context.AfterFunc(p.aborted, server.Stop)()
-	server.GracefulStop()
-	return err
+	return cmp.Or(err, p.awaitUnlessStuck(p.aborted, func() error {
+		server.GracefulStop()
+		serving.Wait()
+		return nil
+	}))
 }
 
 func newServer(options []grpc.ServerOption) *grpc.Server {

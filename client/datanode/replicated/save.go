@@ -1,6 +1,7 @@
 package replicated
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -151,7 +152,7 @@ func (r *replica) whyStuck() error {
 	if r.saves.busy.Load() {
 		return errStateIsBusy
 	}
-	return nil
+	return r.checkNoSlowQuery()
 }
 
 // stuckLogBytes returns what the replica takes of the files and can't free. Unless it is stuck,
@@ -191,7 +192,7 @@ func (r *replica) checkLogMayGrow() error {
 	if max(own, s.budget.stuckBytes.Load()) < stuckShare(limit) || own <= limit/8/int64(max(1, s.replicaCount())) {
 		return nil
 	}
-	if err := r.checkNotBlocked(); err != nil {
+	if err := cmp.Or(r.checkNotBlocked(), r.checkNoSlowQuery()); err != nil { // the storage works
 		return err
 	}
 	return fmt.Errorf("%w: region %s can't save its state, and has used its share of the log: %w", datanode.ErrStorageFailed, r.info.Region, cause)

@@ -79,7 +79,7 @@ func (s *service) startWrite(ctx context.Context, request *datanodepb.WriteReque
 
 func (s *service) writeResponse(began time.Time, result []byte, err error) (*datanodepb.WriteResponse, error) {
 	s.metrics.writes.observe(began, err)
-	return &datanodepb.WriteResponse{Result: result}, datanode.ToGRPC(err)
+	return &datanodepb.WriteResponse{Result: result}, toGRPC(err)
 }
 
 func (s *service) Read(ctx context.Context, request *datanodepb.ReadRequest) (*datanodepb.ReadResponse, error) {
@@ -87,16 +87,17 @@ func (s *service) Read(ctx context.Context, request *datanodepb.ReadRequest) (*d
 	if request.GetAllowFollower() {
 		read, counter = s.readAsFollower, &s.metrics.followerReads
 	}
+	s.queries.noteRetry(ctx, request)
 	value, err := read(ctx, request)
 	counter.observe(began, err)
-	return &datanodepb.ReadResponse{Value: value}, datanode.ToGRPC(err)
+	return &datanodepb.ReadResponse{Value: value}, toGRPC(err)
 }
 
 func (s *service) Scan(ctx context.Context, request *datanodepb.ScanRequest) (*datanodepb.ScanResponse, error) {
 	began := time.Now()
 	resp, err := s.scan(ctx, request)
 	s.metrics.scans.observe(began, err)
-	return resp, datanode.ToGRPC(err)
+	return resp, toGRPC(err)
 }
 
 func (s *service) AppendStream(stream datanodepb.Replication_AppendStreamServer) error {
@@ -110,7 +111,7 @@ func (s *service) WriteStream(stream datanodepb.Datanode_WriteStreamServer) erro
 	if !s.streamsWrites {
 		return s.UnimplementedDatanodeServer.WriteStream(stream)
 	}
-	handler := writeHandler{Call: s.Write}
+	handler := writeHandler{Call: s.Write, Check: checkStreamedResult}
 	if !s.takesSchemas { // a write may have to wait for its schema
 		handler.Start = s.startWrite
 	}

@@ -62,6 +62,7 @@ func runShared(ctx context.Context, cfg Config, store shared.Store, newMachine f
 		snapshotMemory: semaphore.NewWeighted(snapshotBudget), stopBegan: ctx, preloads: map[metasrv.RegionID]*preload{},
 	}
 	cfg.ReportProgram = engine.reportProgram
+	cfg.ReportQueries = func() []*metasrvpb.StorageFault { return s.queries.report() } // s.process is set below
 	node, err := shared.NewNode(ctx, shared.Config{Config: cfg.Config, Store: store}, engine)
 	if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
 		return nil // the datanode was stopped while it waited for its id or its store
@@ -86,7 +87,9 @@ func runShared(ctx context.Context, cfg Config, store shared.Store, newMachine f
 	engine.saving = saving
 	engine.cohortVersion = node.DataVersion
 	stopBackground := engine.startBackground(ctx, node, cfg.BatchInterval)
-	err = s.serve(cfg, register, func(*sync.WaitGroup) error { return node.Run(running) })
+	err = s.serve(cfg, register, func(*sync.WaitGroup) error {
+		return s.awaitUnlessStuck(saving, func() error { return node.Run(running) })
+	})
 	if err != nil || s.failed.Load() {
 		release()
 	}
@@ -127,32 +130,34 @@ func (s *sharedService) Write(ctx context.Context, request *datanodepb.WriteRequ
 		})
 	}
 	s.metrics.writes.observe(began, err)
-	return resp, datanode.ToGRPC(err)
+	return resp, toGRPC(err)
 }
 
 func (s *sharedService) WriteStream(stream datanodepb.Datanode_WriteStreamServer) error {
 	if !s.streamsWrites {
 		return s.UnimplementedDatanodeServer.WriteStream(stream)
 	}
-	return callstream.Serve(s.stopped, stream, writeHandler{Call: s.Write})
+	return callstream.Serve(s.stopped, stream, writeHandler{Call: s.Write, Check: checkStreamedResult})
 }
 
 func (s *sharedService) Read(ctx context.Context, request *datanodepb.ReadRequest) (*datanodepb.ReadResponse, error) {
 	began, resp := time.Now(), &datanodepb.ReadResponse{}
+	s.queries.noteRetry(ctx, request)
 	err := s.node.Read(ctx, request.GetRoute(), func(ctx context.Context, r *sharedRegion) (size int, err error) {
 		resp.Value, err = r.query(ctx, request)
 		return max(1, len(resp.Value)), err
 	})
 	s.metrics.reads.observe(began, err)
-	return resp, datanode.ToGRPC(err)
+	return resp, toGRPC(err)
 }
 
 func (s *sharedService) Scan(ctx context.Context, request *datanodepb.ScanRequest) (page *datanodepb.ScanResponse, err error) {
 	began := time.Now()
 	err = s.node.Read(ctx, request.GetRoute(), func(ctx context.Context, r *sharedRegion) (size int, err error) {
-		page, size, err = scanPage(request, func(start, end string, yield func(string, []byte) bool) error { return r.scan(ctx, start, end, yield) })
+		scan := func(start, end string, yield func(string, []byte) bool) error { return r.scan(ctx, start, end, yield) }
+		page, size, err = s.scanPage(ctx, scannedState{scan: scan, closed: r.opening}, request)
 		return max(1, size), err
 	})
 	s.metrics.scans.observe(began, err)
-	return page, datanode.ToGRPC(err)
+	return page, toGRPC(err)
 }

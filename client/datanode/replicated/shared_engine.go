@@ -123,6 +123,7 @@ func (e *objectEngine) newRegion(info shared.RegionInfo) (*sharedRegion, objectl
 		engine: e, info: info, checkpointing: semaphore.NewWeighted(1),
 		turn: make(chan struct{}, 1), queued: make(chan struct{}, 1), due: make(chan struct{}, 1),
 	}
+	r.queries = queryGate{all: e.queries, slots: newQuerySlots(false), hasUnapplied: func() bool { return r.queries.waiting.Load() > 0 }}
 	return r, objectlog.Replay{Restore: r.restore, Apply: r.replay, CheckEnd: r.checkEnd}
 }
 
@@ -137,6 +138,7 @@ func (e *objectEngine) follow(info shared.RegionInfo) (*sharedRegion, *objectlog
 func (e *objectEngine) Open(ctx context.Context, info shared.RegionInfo) (_ *sharedRegion, err error) {
 	r, follower := e.takePreloaded(ctx, info)
 	r.opening = ctx
+	r.queries.closed = ctx
 	r.log, err = follower.Open(ctx, info.Epoch)
 	if err != nil {
 		return nil, errors.Join(err, r.machine.close())

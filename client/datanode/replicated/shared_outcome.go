@@ -65,6 +65,8 @@ func (r *sharedRegion) finishReplay(ctx context.Context) error {
 
 // apply applies a batch, which may be nil. The caller has the turn.
 func (r *sharedRegion) apply(batch *datanodepb.AppendRequest, recorded *datanodepb.Outcomes) error {
+	_ = r.queries.lock(context.Background()) // it fails only with its context
+	defer r.queries.unlock()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.unrecorded = nil

@@ -1,7 +1,7 @@
 package replicated
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"strings"
 	"sync"
@@ -56,7 +56,8 @@ type sharedRegion struct {
 	// unlinking is true while batches must bypass the node log.
 	unlinking bool
 
-	// mu guards the state. Changes also need the turn.
+	// mu guards the state. Changes also need the turn, and lock the queries first.
+	queries  queryGate
 	mu       sync.RWMutex
 	machine  memoryMachine
 	progress progress
@@ -240,16 +241,15 @@ func (r *sharedRegion) store(ctx context.Context, entries []*datanodepb.Entry) e
 	return nil
 }
 
-// read runs a method of the machine that doesn't change it. It returns once no other owner can
-// change what the method has seen.
-func (r *sharedRegion) read(ctx context.Context, method string, call func() error) error {
-	recorded, err := r.readNow(method, call)
+// awaitRecorded returns once no other owner can change what a read has seen. recorded is the result
+// of its readNow.
+func (r *sharedRegion) awaitRecorded(ctx context.Context, recorded <-chan struct{}) error {
 	if recorded == nil {
-		return err
+		return nil
 	}
 	select {
 	case <-recorded:
-		return err
+		return nil
 	case <-r.opening.Done():
 		return metasrv.ErrNotReady.With("the datanode has given region %s up during the read", r.info.Region)
 	case <-ctx.Done():
@@ -257,6 +257,7 @@ func (r *sharedRegion) read(ctx context.Context, method string, call func() erro
 	}
 }
 
+// readNow runs a method of the machine that doesn't change it.
 func (r *sharedRegion) readNow(method string, call func() error) (recorded <-chan struct{}, err error) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -267,12 +268,20 @@ func (r *sharedRegion) readNow(method string, call func() error) (recorded <-cha
 }
 
 func (r *sharedRegion) query(ctx context.Context, request *datanodepb.ReadRequest) (value []byte, err error) {
-	err = r.read(ctx, "Query", func() error {
-		result, err := r.machine.Query(string(request.GetKey()), request.GetQuery())
-		value = bytes.Clone(result)
-		return err
+	var recorded <-chan struct{}
+	interrupted := r.queries.run(ctx, request, func(ctx context.Context) {
+		recorded, err = r.readNow("Query", func() (err error) {
+			value, err = r.machine.query(ctx, string(request.GetKey()), request.GetQuery())
+			if ctx.Err() != nil {
+				return nil // an interrupted query doesn't fail the region
+			}
+			return err
+		})
 	})
-	return value, err
+	if interrupted != nil {
+		return nil, interrupted
+	}
+	return value, cmp.Or(r.awaitRecorded(ctx, recorded), err)
 }
 
 func (r *sharedRegion) scan(ctx context.Context, start, end string, yield func(string, []byte) bool) error {
@@ -280,5 +289,6 @@ func (r *sharedRegion) scan(ctx context.Context, start, end string, yield func(s
 	if !ok {
 		return errNoScanner
 	}
-	return r.read(ctx, "Scan", func() error { return scanner.Scan(start, end, yield) })
+	recorded, err := r.readNow("Scan", func() error { return scanner.Scan(start, end, yield) })
+	return cmp.Or(r.awaitRecorded(ctx, recorded), err)
 }

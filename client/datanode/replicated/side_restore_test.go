@@ -49,7 +49,7 @@ func (c *cluster) restoreBeside(backup []byte, copied *node, rehearsal bool) (si
 	c.run = run
 	own := c.clientConfig(c.net.Host(sideFrontendHost))
 	own.Endpoints = []string{member.GRPCAddr()}
-	side, err = newClient(own, own.DialOptions, true, "")
+	side, err = ClientConfig{Metasrv: own, DialOptions: own.DialOptions, StreamWrites: true}.NewClient()
 	c.must(err)
 	time.Sleep(30 * time.Second)
 	_, err = side.Metasrv().Maintenance().EndQuarantine(c.t.Context(), &metasrvpb.EndQuarantineRequest{ClusterId: found.ClusterID, AcceptDataLoss: true})

@@ -38,7 +38,7 @@ func (s *service) saveAndClose(ctx context.Context) error {
 			s.logger.Warn("not all states were saved; the next start applies their logs again", "error", err)
 		}
 		close(saved)
-		closed <- s.close()
+		closed <- s.closeUnlessStuck()
 	}()
 	select {
 	case <-saved:
@@ -65,7 +65,10 @@ func (s *storage) saveStates(ctx context.Context) error {
 			if err := context.Cause(ctx); err != nil {
 				return err
 			}
-			err := r.applyCommitted(r.LogEnd().Seq)
+			var err error
+			if !r.queries.isHeldBySlowQuery() {
+				err = r.applyCommitted(ctx, r.LogEnd().Seq)
+			}
 			if err != nil || s.engine != nil || !r.hasUnsavedState() {
 				return err
 			}

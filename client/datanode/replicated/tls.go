@@ -8,6 +8,8 @@ import (
 	"net"
 	"slices"
 
+	"google.golang.org/grpc"
+
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/client"
@@ -26,24 +28,14 @@ type TLSConfig struct {
 }
 
 // RegisterTLSFlags defines the flags -cacert, -cert, -key and -allow-plaintext, which set c.TLS.
-func (c *Config) RegisterTLSFlags(flags *flag.FlagSet) {
-	files := &c.TLS.Files
+func (c *Config) RegisterTLSFlags(flags *flag.FlagSet) { c.TLS.registerFlags(flags) }
+
+func (t *TLSConfig) registerFlags(flags *flag.FlagSet) {
+	files := &t.Files
 	flags.StringVar(&files.TrustedCA, "cacert", files.TrustedCA, "`file` with the CA of metasrv, datanodes and frontends, which turns TLS on")
 	flags.StringVar(&files.Cert, "cert", files.Cert, "`file` with the certificate of this process")
 	flags.StringVar(&files.Key, "key", files.Key, "`file` with the private key of -cert")
-	flags.BoolVar(&c.TLS.AllowPlaintext, "allow-plaintext", c.TLS.AllowPlaintext, "also accept callers and datanodes without TLS, during a switch to TLS")
-}
-
-// NewClient returns a Client that uses c.Metasrv, c.DialOptions, c.StreamWrites and c.TLS. Its zone
-// is the label "zone" in c.Startup.Labels (the flag -labels), c.Labels or METASRV_NODE_LABELS.
-func (c *Config) NewClient() (*Client, error) {
-	own := *c
-	if own.TLS != (TLSConfig{}) {
-		if _, err := own.secureOutgoing(nil); err != nil {
-			return nil, err
-		}
-	}
-	return newClient(own.Metasrv, own.DialOptions, c.StreamWrites || len(c.DialOptions) == 0, c.zone())
+	flags.BoolVar(&t.AllowPlaintext, "allow-plaintext", t.AllowPlaintext, "also accept callers and datanodes without TLS, during a switch to TLS")
 }
 
 // secureDatanode applies c.TLS to all connections of a datanode.
@@ -55,10 +47,11 @@ func (c *Config) secureDatanode() error {
 	if err != nil {
 		return err
 	}
-	store, err := c.secureOutgoing(nodetls.Identity{Role: nodetls.Datanode, Node: c.ID, Host: host}.CheckServerCert)
+	store, err := c.TLS.open(nodetls.Identity{Role: nodetls.Datanode, Node: c.ID, Host: host}.CheckServerCert, c.Logger)
 	if err != nil {
 		return err
 	}
+	c.DialOptions = c.TLS.secureOutgoing(store, &c.Metasrv, c.DialOptions)
 	server := nodetls.Server{
 		Store: store, AllowPlaintext: c.TLS.AllowPlaintext, Logger: c.Logger,
 		PeerServices:  []string{datanodepb.Replication_ServiceDesc.ServiceName},
@@ -68,18 +61,17 @@ func (c *Config) secureDatanode() error {
 	return nil
 }
 
-// secureOutgoing applies c.TLS to the connections to metasrv and to datanodes. check validates the
-// certificate of this process, and may be nil.
-func (c *Config) secureOutgoing(check func(*x509.Certificate) error) (*certs.Store, error) {
-	files := c.TLS.Files
-	if files.TrustedCA == "" || files.Cert == "" || files.Key == "" {
+// open loads the files. check validates the certificate of this process. Both arguments may be nil.
+func (t *TLSConfig) open(check func(*x509.Certificate) error, logger *slog.Logger) (*certs.Store, error) {
+	if t.Files.TrustedCA == "" || t.Files.Cert == "" || t.Files.Key == "" {
 		return nil, metasrv.InvalidArgument("TLS", "needs -cacert, -cert and -key together")
 	}
-	store, err := certs.OpenChecked(files, check, cmp.Or(c.Logger, slog.Default()))
-	if err != nil {
-		return nil, err
-	}
-	c.Metasrv.TLS = cmp.Or(c.Metasrv.TLS, files)
-	c.DialOptions = slices.Concat(c.DialOptions, nodetls.Dialer{Store: store, AllowPlaintext: c.TLS.AllowPlaintext}.Options())
-	return store, nil
+	return certs.OpenChecked(t.Files, check, cmp.Or(logger, slog.Default()))
+}
+
+// secureOutgoing secures the connections to members, and returns the options for those to
+// datanodes.
+func (t *TLSConfig) secureOutgoing(store *certs.Store, members *client.Config, options []grpc.DialOption) []grpc.DialOption {
+	members.TLS = cmp.Or(members.TLS, t.Files)
+	return slices.Concat(options, nodetls.Dialer{Store: store, AllowPlaintext: t.AllowPlaintext}.Options())
 }

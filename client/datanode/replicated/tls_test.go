@@ -169,7 +169,11 @@ func TestTLSSwitchOfARunningCluster(t *testing.T) {
 		return runUntilStopped(t, configFromFlags(t, common, flags, []string{"-id", fmt.Sprint(node + 1), "-addr", addrs[node], "-dir", dirs[node]}))
 	}
 	connect := func(flags []string) *Client {
-		db, err := configFromFlags(t, common, flags).NewClient()
+		var own ClientConfig
+		set := flag.NewFlagSet("frontend", flag.ContinueOnError)
+		own.RegisterFlags(set)
+		must(set.Parse(slices.Concat(common, flags)))
+		db, err := own.NewClient()
 		must(err)
 		t.Cleanup(func() { db.Close() })
 		return db

@@ -1,6 +1,7 @@
 package replicated
 
 import (
+	"context"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -78,7 +79,7 @@ func (r *replica) idleTask() func() {
 		return func() { _ = r.appendEmptyEntry(r.s.stopped) } // it is repeated
 	case u.settled.Load() != end.Seq || r.applied().Seq < end.Seq || u.announced.Load() != replicated:
 		return func() {
-			if r.settle(end) {
+			if r.settle(r.s.stopped, end) {
 				u.settled.Store(end.Seq)
 				u.announced.Store(replicated)
 			}
@@ -111,11 +112,11 @@ func (r *replica) checkNotHanging() error {
 
 // settle applies what is committed, and reports whether that includes end. A leader also tells its
 // followers, which otherwise learn of a commit and its outcomes only with the next write.
-func (r *replica) settle(end datanode.Position) bool {
+func (r *replica) settle(ctx context.Context, end datanode.Position) bool {
 	unapplied := r.applied() != end
 	committed, err := r.s.node.ProbeFollowers(r.ctx, r.info.Region)
 	leads := err == nil && committed >= end.Seq && r.commit(end)
-	if r.applyCommitted(end.Seq) != nil {
+	if r.applyCommitted(ctx, end.Seq) != nil {
 		return false
 	}
 	if leads && unapplied {

@@ -79,7 +79,7 @@ func (r *replica) StartHash(ctx context.Context, route *datanode.Route) (uint64,
 	}
 	end, err := r.appendSchemaEntry(ctx, route, forHash)
 	if err == nil {
-		r.settle(end)
+		r.settle(ctx, end)
 	}
 	return end.Seq, err
 }

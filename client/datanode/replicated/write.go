@@ -1,7 +1,6 @@
 package replicated
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"slices"
@@ -157,7 +156,7 @@ func (r *replica) appendAsLeader(ctx context.Context, route *datanode.Route, sto
 	if err != nil {
 		return end, err
 	}
-	return end, r.applyThrough(end)
+	return end, r.applyThrough(ctx, end)
 }
 
 func (r *replica) resultOf(writeID []byte) ([]byte, error) {
@@ -175,7 +174,7 @@ func (p *progress) resultOf(writeID []byte, region metasrv.RegionID) ([]byte, er
 	case !ok:
 		return nil, metasrv.ErrOutcomeUnknown.With("region %s has changed its schema or its state during the write", region)
 	case outcome.Kind == writeids.Refused:
-		return nil, ErrRefused.With("%s", bytes.ToValidUTF8(outcome.Data, []byte("?")))
+		return nil, asRefused(decodeRefusal(outcome.Data))
 	case outcome.Kind == writeids.Unknown:
 		return nil, ErrResultLost.With("region %s has executed the write, but has lost its result in a restart", region)
 	default:

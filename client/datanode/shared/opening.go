@@ -127,7 +127,7 @@ func (o *opening[R]) inheritWatermark(previous *opening[R]) {
 	if end.Seq == 0 {
 		end = previous.watermark
 	}
-	if cmp.Or(cmp.Compare(end.Epoch, o.watermark.Epoch), cmp.Compare(end.Seq, o.watermark.Seq)) > 0 {
+	if end.Compare(o.watermark) > 0 {
 		o.watermark = end
 	}
 	// After a failure, a recovery may have shortened the log.

@@ -29,6 +29,9 @@ func (n *Node[R]) collect(ctx context.Context) (client.HeartbeatReport, error) {
 	if n.store.unsafe != "" {
 		report.Health.SharedStoreUnsafe = new(string(n.store.unsafe))
 	}
+	if n.cfg.ReportQueries != nil {
+		report.Health.StorageFaults = n.cfg.ReportQueries()
+	}
 	if n.stopping.Load() {
 		n.prepareHandovers(ctx)
 	}

@@ -20,7 +20,7 @@ import (
 const (
 	// A message has at most maxCalls. A call above maxCallBytes is unary, so it delays no other.
 	maxCalls, maxCallBytes = 100, 32 << 10
-	// maxMessageBytes is the size at which a message takes no further call or response.
+	// maxMessageBytes limits a message with several calls or responses.
 	maxMessageBytes = 1 << 20
 	// reopenDelay is the pause after a stream has failed.
 	reopenDelay = time.Second

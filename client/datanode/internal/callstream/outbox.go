@@ -59,8 +59,11 @@ func (o *outbox) take() []*datanodepb.Call {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	n := 0
-	for bytes := 0; n < min(len(o.calls), maxCalls) && bytes <= maxMessageBytes; n++ {
+	for bytes := 0; n < min(len(o.calls), maxCalls); n++ {
 		bytes += len(o.calls[n].GetMessage())
+		if bytes > maxMessageBytes && n > 0 {
+			break
+		}
 	}
 	batch := o.calls[:n:n]
 	o.calls = append(make([]*datanodepb.Call, 0, len(o.calls)), o.calls[n:]...)

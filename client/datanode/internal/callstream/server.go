@@ -32,6 +32,8 @@ type Handler[Request, Response proto.Message] struct {
 	// Start replaces Call if it is not nil. It must not wait. It passes the result to respond
 	// later, also if ctx is done.
 	Start func(ctx context.Context, request Request, respond func(Response, error))
+	// Check returns the error that replaces a response, or nil. The field may be nil.
+	Check func(Response) error
 }
 
 // server runs the calls of one stream concurrently.
@@ -51,16 +53,22 @@ type server struct {
 // Serve serves a stream. When stopped is done, it finishes the running calls, and ends the stream.
 func Serve[M any, Request message[M], Response proto.Message](stopped context.Context, stream grpc.ServerStream, h Handler[Request, Response]) error {
 	s := &server{stream: stream, results: newOutbox()}
+	respond := func(call *datanodepb.Call, response Response, err error) {
+		if err == nil && h.Check != nil {
+			err = h.Check(response)
+		}
+		s.respond(call, response, err)
+	}
 	start := func(ctx context.Context, call *datanodepb.Call) {
 		request := Request(new(M))
 		switch err := proto.Unmarshal(call.GetMessage(), request); {
 		case err != nil:
 			s.respond(call, nil, status.Error(codes.InvalidArgument, err.Error()))
 		case h.Start != nil:
-			h.Start(ctx, request, func(response Response, err error) { s.respond(call, response, err) })
+			h.Start(ctx, request, func(response Response, err error) { respond(call, response, err) })
 		default:
 			response, err := h.Call(ctx, request)
-			s.respond(call, response, err)
+			respond(call, response, err)
 		}
 	}
 	s.start = start

@@ -586,8 +586,11 @@ type ReadRequest struct {
 	Query []byte `protobuf:"bytes,3,opt,name=query,proto3" json:"query,omitempty"`
 	// A follower may respond, even if it could lack acknowledged writes.
 	AllowFollower bool `protobuf:"varint,4,opt,name=allow_follower,json=allowFollower,proto3" json:"allow_follower,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The caller keeps waiting once it gets the response header "metasrv-working", which says that a
+	// slow query runs. Other callers may cancel such a call only to repeat it.
+	AwaitsSlowQuery bool `protobuf:"varint,5,opt,name=awaits_slow_query,json=awaitsSlowQuery,proto3" json:"awaits_slow_query,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ReadRequest) Reset() {
@@ -644,6 +647,13 @@ func (x *ReadRequest) GetQuery() []byte {
 func (x *ReadRequest) GetAllowFollower() bool {
 	if x != nil {
 		return x.AllowFollower
+	}
+	return false
+}
+
+func (x *ReadRequest) GetAwaitsSlowQuery() bool {
+	if x != nil {
+		return x.AwaitsSlowQuery
 	}
 	return false
 }
@@ -738,6 +748,51 @@ func (x *ClockReading) GetUnixMs() int64 {
 	return 0
 }
 
+// RefusalCode is a detail of a status with the reason REFUSED. The database defines the codes.
+type RefusalCode struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Code          string                 `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RefusalCode) Reset() {
+	*x = RefusalCode{}
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RefusalCode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RefusalCode) ProtoMessage() {}
+
+func (x *RefusalCode) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RefusalCode.ProtoReflect.Descriptor instead.
+func (*RefusalCode) Descriptor() ([]byte, []int) {
+	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *RefusalCode) GetCode() string {
+	if x != nil {
+		return x.Code
+	}
+	return ""
+}
+
 type ScanRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Route *Route                 `protobuf:"bytes,1,opt,name=route,proto3" json:"route,omitempty"`
@@ -745,14 +800,18 @@ type ScanRequest struct {
 	Start []byte `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`
 	End   []byte `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`
 	// The page ends with the key that reaches this size, or sooner.
-	MaxBytes      uint32 `protobuf:"varint,4,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	MaxBytes uint32 `protobuf:"varint,4,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	// The response may have a large_key.
+	AcceptsLargeKey bool `protobuf:"varint,5,opt,name=accepts_large_key,json=acceptsLargeKey,proto3" json:"accepts_large_key,omitempty"`
+	// If set, the page has only rows of the key start, from this position on.
+	WithinKey     *KeyPosition `protobuf:"bytes,6,opt,name=within_key,json=withinKey,proto3" json:"within_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[10]
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -764,7 +823,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[10]
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -777,7 +836,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{10}
+	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ScanRequest) GetRoute() *Route {
@@ -808,18 +867,100 @@ func (x *ScanRequest) GetMaxBytes() uint32 {
 	return 0
 }
 
+func (x *ScanRequest) GetAcceptsLargeKey() bool {
+	if x != nil {
+		return x.AcceptsLargeKey
+	}
+	return false
+}
+
+func (x *ScanRequest) GetWithinKey() *KeyPosition {
+	if x != nil {
+		return x.WithinKey
+	}
+	return nil
+}
+
+// KeyPosition is a place among the rows of one key. The empty message is the first row.
+type KeyPosition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of earlier rows, and a SHA-256 chain of their values. A datanode refuses the request
+	// with KEY_CHANGED if the key now begins with other rows.
+	Rows   uint64 `protobuf:"varint,1,opt,name=rows,proto3" json:"rows,omitempty"`
+	Digest []byte `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	// Names the snapshot from which the datanode has read them. It may have closed that snapshot.
+	CursorId      uint64 `protobuf:"fixed64,3,opt,name=cursor_id,json=cursorId,proto3" json:"cursor_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyPosition) Reset() {
+	*x = KeyPosition{}
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyPosition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyPosition) ProtoMessage() {}
+
+func (x *KeyPosition) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyPosition.ProtoReflect.Descriptor instead.
+func (*KeyPosition) Descriptor() ([]byte, []int) {
+	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *KeyPosition) GetRows() uint64 {
+	if x != nil {
+		return x.Rows
+	}
+	return 0
+}
+
+func (x *KeyPosition) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
+func (x *KeyPosition) GetCursorId() uint64 {
+	if x != nil {
+		return x.CursorId
+	}
+	return 0
+}
+
 type ScanResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Rows  []*Row                 `protobuf:"bytes,1,rep,name=rows,proto3" json:"rows,omitempty"`
 	// The range has rows with later keys.
-	More          bool `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
+	More bool `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
+	// The next key, if its rows don't fit into a page. Read them with within_key.
+	LargeKey []byte `protobuf:"bytes,3,opt,name=large_key,json=largeKey,proto3,oneof" json:"large_key,omitempty"`
+	// For within_key: where the next page begins. Absent after the key's last row.
+	Next          *KeyPosition `protobuf:"bytes,4,opt,name=next,proto3" json:"next,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ScanResponse) Reset() {
 	*x = ScanResponse{}
-	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[11]
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -831,7 +972,7 @@ func (x *ScanResponse) String() string {
 func (*ScanResponse) ProtoMessage() {}
 
 func (x *ScanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[11]
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -844,7 +985,7 @@ func (x *ScanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanResponse.ProtoReflect.Descriptor instead.
 func (*ScanResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{11}
+	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ScanResponse) GetRows() []*Row {
@@ -861,6 +1002,20 @@ func (x *ScanResponse) GetMore() bool {
 	return false
 }
 
+func (x *ScanResponse) GetLargeKey() []byte {
+	if x != nil {
+		return x.LargeKey
+	}
+	return nil
+}
+
+func (x *ScanResponse) GetNext() *KeyPosition {
+	if x != nil {
+		return x.Next
+	}
+	return nil
+}
+
 type Row struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -871,7 +1026,7 @@ type Row struct {
 
 func (x *Row) Reset() {
 	*x = Row{}
-	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[12]
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -883,7 +1038,7 @@ func (x *Row) String() string {
 func (*Row) ProtoMessage() {}
 
 func (x *Row) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[12]
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -896,7 +1051,7 @@ func (x *Row) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Row.ProtoReflect.Descriptor instead.
 func (*Row) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{12}
+	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Row) GetKey() []byte {
@@ -924,7 +1079,7 @@ type Calls struct {
 
 func (x *Calls) Reset() {
 	*x = Calls{}
-	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[13]
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -936,7 +1091,7 @@ func (x *Calls) String() string {
 func (*Calls) ProtoMessage() {}
 
 func (x *Calls) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[13]
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -949,7 +1104,7 @@ func (x *Calls) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Calls.ProtoReflect.Descriptor instead.
 func (*Calls) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{13}
+	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Calls) GetCalls() []*Call {
@@ -972,7 +1127,7 @@ type Call struct {
 
 func (x *Call) Reset() {
 	*x = Call{}
-	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[14]
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -984,7 +1139,7 @@ func (x *Call) String() string {
 func (*Call) ProtoMessage() {}
 
 func (x *Call) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[14]
+	mi := &file_metasrv_datanode_v1_datanode_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -997,7 +1152,7 @@ func (x *Call) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Call.ProtoReflect.Descriptor instead.
 func (*Call) Descriptor() ([]byte, []int) {
-	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{14}
+	return file_metasrv_datanode_v1_datanode_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Call) GetId() uint64 {
@@ -1073,24 +1228,38 @@ const file_metasrv_datanode_v1_datanode_proto_rawDesc = "" +
 	"\fdata_version\x18\x01 \x01(\rR\vdataVersion\x12\x19\n" +
 	"\bwrite_id\x18\x02 \x01(\fR\awriteId\"'\n" +
 	"\rWriteResponse\x12\x16\n" +
-	"\x06result\x18\x01 \x01(\fR\x06result\"\x8e\x01\n" +
+	"\x06result\x18\x01 \x01(\fR\x06result\"\xba\x01\n" +
 	"\vReadRequest\x120\n" +
 	"\x05route\x18\x01 \x01(\v2\x1a.metasrv.datanode.v1.RouteR\x05route\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
 	"\x05query\x18\x03 \x01(\fR\x05query\x12%\n" +
-	"\x0eallow_follower\x18\x04 \x01(\bR\rallowFollower\"$\n" +
+	"\x0eallow_follower\x18\x04 \x01(\bR\rallowFollower\x12*\n" +
+	"\x11awaits_slow_query\x18\x05 \x01(\bR\x0fawaitsSlowQuery\"$\n" +
 	"\fReadResponse\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\fR\x05value\"'\n" +
 	"\fClockReading\x12\x17\n" +
-	"\aunix_ms\x18\x01 \x01(\x03R\x06unixMs\"\x84\x01\n" +
+	"\aunix_ms\x18\x01 \x01(\x03R\x06unixMs\"!\n" +
+	"\vRefusalCode\x12\x12\n" +
+	"\x04code\x18\x01 \x01(\tR\x04code\"\xf1\x01\n" +
 	"\vScanRequest\x120\n" +
 	"\x05route\x18\x01 \x01(\v2\x1a.metasrv.datanode.v1.RouteR\x05route\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x03 \x01(\fR\x03end\x12\x1b\n" +
-	"\tmax_bytes\x18\x04 \x01(\rR\bmaxBytes\"P\n" +
+	"\tmax_bytes\x18\x04 \x01(\rR\bmaxBytes\x12*\n" +
+	"\x11accepts_large_key\x18\x05 \x01(\bR\x0facceptsLargeKey\x12?\n" +
+	"\n" +
+	"within_key\x18\x06 \x01(\v2 .metasrv.datanode.v1.KeyPositionR\twithinKey\"V\n" +
+	"\vKeyPosition\x12\x12\n" +
+	"\x04rows\x18\x01 \x01(\x04R\x04rows\x12\x16\n" +
+	"\x06digest\x18\x02 \x01(\fR\x06digest\x12\x1b\n" +
+	"\tcursor_id\x18\x03 \x01(\x06R\bcursorId\"\xb6\x01\n" +
 	"\fScanResponse\x12,\n" +
 	"\x04rows\x18\x01 \x03(\v2\x18.metasrv.datanode.v1.RowR\x04rows\x12\x12\n" +
-	"\x04more\x18\x02 \x01(\bR\x04more\"-\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\x12 \n" +
+	"\tlarge_key\x18\x03 \x01(\fH\x00R\blargeKey\x88\x01\x01\x124\n" +
+	"\x04next\x18\x04 \x01(\v2 .metasrv.datanode.v1.KeyPositionR\x04nextB\f\n" +
+	"\n" +
+	"_large_key\"-\n" +
 	"\x03Row\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\"8\n" +
@@ -1119,7 +1288,7 @@ func file_metasrv_datanode_v1_datanode_proto_rawDescGZIP() []byte {
 	return file_metasrv_datanode_v1_datanode_proto_rawDescData
 }
 
-var file_metasrv_datanode_v1_datanode_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_metasrv_datanode_v1_datanode_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_metasrv_datanode_v1_datanode_proto_goTypes = []any{
 	(*Route)(nil),                 // 0: metasrv.datanode.v1.Route
 	(*Ack)(nil),                   // 1: metasrv.datanode.v1.Ack
@@ -1131,45 +1300,49 @@ var file_metasrv_datanode_v1_datanode_proto_goTypes = []any{
 	(*ReadRequest)(nil),           // 7: metasrv.datanode.v1.ReadRequest
 	(*ReadResponse)(nil),          // 8: metasrv.datanode.v1.ReadResponse
 	(*ClockReading)(nil),          // 9: metasrv.datanode.v1.ClockReading
-	(*ScanRequest)(nil),           // 10: metasrv.datanode.v1.ScanRequest
-	(*ScanResponse)(nil),          // 11: metasrv.datanode.v1.ScanResponse
-	(*Row)(nil),                   // 12: metasrv.datanode.v1.Row
-	(*Calls)(nil),                 // 13: metasrv.datanode.v1.Calls
-	(*Call)(nil),                  // 14: metasrv.datanode.v1.Call
-	(*v1.SetSchema)(nil),          // 15: metasrv.v1.SetSchema
-	(*v1.Fork)(nil),               // 16: metasrv.v1.Fork
-	(*v1.IncarnationStamp)(nil),   // 17: metasrv.v1.IncarnationStamp
-	(*v1.RegionConfig)(nil),       // 18: metasrv.v1.RegionConfig
-	(*v1.Table)(nil),              // 19: metasrv.v1.Table
+	(*RefusalCode)(nil),           // 10: metasrv.datanode.v1.RefusalCode
+	(*ScanRequest)(nil),           // 11: metasrv.datanode.v1.ScanRequest
+	(*KeyPosition)(nil),           // 12: metasrv.datanode.v1.KeyPosition
+	(*ScanResponse)(nil),          // 13: metasrv.datanode.v1.ScanResponse
+	(*Row)(nil),                   // 14: metasrv.datanode.v1.Row
+	(*Calls)(nil),                 // 15: metasrv.datanode.v1.Calls
+	(*Call)(nil),                  // 16: metasrv.datanode.v1.Call
+	(*v1.SetSchema)(nil),          // 17: metasrv.v1.SetSchema
+	(*v1.Fork)(nil),               // 18: metasrv.v1.Fork
+	(*v1.IncarnationStamp)(nil),   // 19: metasrv.v1.IncarnationStamp
+	(*v1.RegionConfig)(nil),       // 20: metasrv.v1.RegionConfig
+	(*v1.Table)(nil),              // 21: metasrv.v1.Table
 }
 var file_metasrv_datanode_v1_datanode_proto_depIdxs = []int32{
-	15, // 0: metasrv.datanode.v1.Route.schema:type_name -> metasrv.v1.SetSchema
-	16, // 1: metasrv.datanode.v1.Route.forks:type_name -> metasrv.v1.Fork
-	17, // 2: metasrv.datanode.v1.Route.stamp:type_name -> metasrv.v1.IncarnationStamp
+	17, // 0: metasrv.datanode.v1.Route.schema:type_name -> metasrv.v1.SetSchema
+	18, // 1: metasrv.datanode.v1.Route.forks:type_name -> metasrv.v1.Fork
+	19, // 2: metasrv.datanode.v1.Route.stamp:type_name -> metasrv.v1.IncarnationStamp
 	0,  // 3: metasrv.datanode.v1.CreateReplicaRequest.route:type_name -> metasrv.datanode.v1.Route
-	18, // 4: metasrv.datanode.v1.CreateReplicaRequest.config:type_name -> metasrv.v1.RegionConfig
-	19, // 5: metasrv.datanode.v1.CreateReplicaRequest.table:type_name -> metasrv.v1.Table
+	20, // 4: metasrv.datanode.v1.CreateReplicaRequest.config:type_name -> metasrv.v1.RegionConfig
+	21, // 5: metasrv.datanode.v1.CreateReplicaRequest.table:type_name -> metasrv.v1.Table
 	0,  // 6: metasrv.datanode.v1.WriteRequest.route:type_name -> metasrv.datanode.v1.Route
 	5,  // 7: metasrv.datanode.v1.WriteRequest.versioned:type_name -> metasrv.datanode.v1.VersionedWrite
 	0,  // 8: metasrv.datanode.v1.ReadRequest.route:type_name -> metasrv.datanode.v1.Route
 	0,  // 9: metasrv.datanode.v1.ScanRequest.route:type_name -> metasrv.datanode.v1.Route
-	12, // 10: metasrv.datanode.v1.ScanResponse.rows:type_name -> metasrv.datanode.v1.Row
-	14, // 11: metasrv.datanode.v1.Calls.calls:type_name -> metasrv.datanode.v1.Call
-	2,  // 12: metasrv.datanode.v1.Datanode.CreateReplica:input_type -> metasrv.datanode.v1.CreateReplicaRequest
-	4,  // 13: metasrv.datanode.v1.Datanode.Write:input_type -> metasrv.datanode.v1.WriteRequest
-	7,  // 14: metasrv.datanode.v1.Datanode.Read:input_type -> metasrv.datanode.v1.ReadRequest
-	10, // 15: metasrv.datanode.v1.Datanode.Scan:input_type -> metasrv.datanode.v1.ScanRequest
-	13, // 16: metasrv.datanode.v1.Datanode.WriteStream:input_type -> metasrv.datanode.v1.Calls
-	3,  // 17: metasrv.datanode.v1.Datanode.CreateReplica:output_type -> metasrv.datanode.v1.CreateReplicaResponse
-	6,  // 18: metasrv.datanode.v1.Datanode.Write:output_type -> metasrv.datanode.v1.WriteResponse
-	8,  // 19: metasrv.datanode.v1.Datanode.Read:output_type -> metasrv.datanode.v1.ReadResponse
-	11, // 20: metasrv.datanode.v1.Datanode.Scan:output_type -> metasrv.datanode.v1.ScanResponse
-	13, // 21: metasrv.datanode.v1.Datanode.WriteStream:output_type -> metasrv.datanode.v1.Calls
-	17, // [17:22] is the sub-list for method output_type
-	12, // [12:17] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	12, // 10: metasrv.datanode.v1.ScanRequest.within_key:type_name -> metasrv.datanode.v1.KeyPosition
+	14, // 11: metasrv.datanode.v1.ScanResponse.rows:type_name -> metasrv.datanode.v1.Row
+	12, // 12: metasrv.datanode.v1.ScanResponse.next:type_name -> metasrv.datanode.v1.KeyPosition
+	16, // 13: metasrv.datanode.v1.Calls.calls:type_name -> metasrv.datanode.v1.Call
+	2,  // 14: metasrv.datanode.v1.Datanode.CreateReplica:input_type -> metasrv.datanode.v1.CreateReplicaRequest
+	4,  // 15: metasrv.datanode.v1.Datanode.Write:input_type -> metasrv.datanode.v1.WriteRequest
+	7,  // 16: metasrv.datanode.v1.Datanode.Read:input_type -> metasrv.datanode.v1.ReadRequest
+	11, // 17: metasrv.datanode.v1.Datanode.Scan:input_type -> metasrv.datanode.v1.ScanRequest
+	15, // 18: metasrv.datanode.v1.Datanode.WriteStream:input_type -> metasrv.datanode.v1.Calls
+	3,  // 19: metasrv.datanode.v1.Datanode.CreateReplica:output_type -> metasrv.datanode.v1.CreateReplicaResponse
+	6,  // 20: metasrv.datanode.v1.Datanode.Write:output_type -> metasrv.datanode.v1.WriteResponse
+	8,  // 21: metasrv.datanode.v1.Datanode.Read:output_type -> metasrv.datanode.v1.ReadResponse
+	13, // 22: metasrv.datanode.v1.Datanode.Scan:output_type -> metasrv.datanode.v1.ScanResponse
+	15, // 23: metasrv.datanode.v1.Datanode.WriteStream:output_type -> metasrv.datanode.v1.Calls
+	19, // [19:24] is the sub-list for method output_type
+	14, // [14:19] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_datanode_v1_datanode_proto_init() }
@@ -1178,13 +1351,14 @@ func file_metasrv_datanode_v1_datanode_proto_init() {
 		return
 	}
 	file_metasrv_datanode_v1_datanode_proto_msgTypes[0].OneofWrappers = []any{}
+	file_metasrv_datanode_v1_datanode_proto_msgTypes[13].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_datanode_v1_datanode_proto_rawDesc), len(file_metasrv_datanode_v1_datanode_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
