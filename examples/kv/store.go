@@ -15,6 +15,13 @@ import (
 // store has the keys of one region. The kit locks it, and keeps it on disk.
 type store map[string][]byte
 
+// The kit ignores a misspelt optional method, but the compiler checks these lines.
+var (
+	_ replicated.SnapshotPreparer = store{}
+	_ replicated.Hasher           = store{}
+	_ replicated.Splitter         = store{}
+)
+
 func newStore(datanode.ReplicaInfo) store { return store{} }
 
 // Apply sets a key. An empty value deletes it.

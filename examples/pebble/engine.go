@@ -24,6 +24,13 @@ type engine struct {
 	background sync.WaitGroup
 }
 
+// The kit ignores a misspelt optional method, but the compiler checks these lines.
+var (
+	_ replicated.SplittableEngine = (*engine)(nil)
+	_ replicated.ConcurrentEngine = (*engine)(nil)
+	_ replicated.DamageChecker    = (*engine)(nil)
+)
+
 // diskUsage is replaced by tests.
 var diskUsage = vfs.Default.GetDiskUsage
 
@@ -90,6 +97,9 @@ func (e *engine) Close() error {
 
 // KeysAreIndependent allows splits and merges.
 func (*engine) KeysAreIndependent() {}
+
+// QueriesRunBesideApply lets reads overlap writes. A get sees all of a batch, or nothing of it.
+func (*engine) QueriesRunBesideApply() {}
 
 // size returns the bytes of a range in the files, or 0 after an error.
 func (e *engine) size(start, end []byte) uint64 {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -67,7 +68,7 @@ func (m machine) write(batch *pebble.Batch, w *replicated.Write) error {
 	if command, ok := bytes.CutPrefix(value, []byte(separator)); ok {
 		expected, next, complete := bytes.Cut(command, []byte(separator))
 		if current, err := m.get(batch, key); err != nil || !complete || !bytes.Equal(current, expected) {
-			w.Refusal = fmt.Errorf("the value is %.100q", current)
+			w.Refusal = replicated.WithCode("conflict", fmt.Errorf("the value is %.100q", current))
 			return err
 		}
 		value = next
@@ -81,7 +82,16 @@ func (m machine) write(batch *pebble.Batch, w *replicated.Write) error {
 	return batch.Set(key, value, nil)
 }
 
+// Query returns the value of a key. The query "sleep DURATION" waits first, as a slow query does.
 func (m machine) Query(read replicated.Read) ([]byte, error) {
+	if text, ok := bytes.CutPrefix(read.Query, []byte("sleep ")); ok {
+		delay, _ := time.ParseDuration(string(text)) // any other query is a get
+		select {
+		case <-time.After(delay):
+		case <-read.Context.Done():
+			return nil, read.Context.Err()
+		}
+	}
 	return m.get(m.engine.db, m.row(read.Key))
 }
 

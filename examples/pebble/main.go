@@ -78,8 +78,8 @@ func tuneCollector() {
 func request(ctx context.Context, db *replicated.Client) (err error) {
 	switch command, table, key, n := flag.Arg(0), flag.Arg(1), flag.Arg(2), flag.NArg(); {
 	case command == "create" && n == 2:
-		definition := frontend.KeyValueTable(table, 1, 3)
-		definition.PartitionRule, definition.MinInSyncReplicas = nil, 2 // without a rule, splits make key ranges
+		definition := frontend.KeyRangeTable(table, 3)
+		definition.MinInSyncReplicas = 2
 		return db.CreateTable(ctx, definition)
 	case command == "put" && n == 4, command == "delete" && n == 3:
 		_, err = db.Write(ctx, table, key, []byte(flag.Arg(3)))

@@ -6,6 +6,7 @@ import (
 	"io"
 
 	"github.com/metasrv/metasrv/client/datanode"
+	"github.com/metasrv/metasrv/client/datanode/replicated"
 )
 
 // Data version 2 adds the command "add", and refuses negative counts.
@@ -19,7 +20,8 @@ type store struct {
 
 func newStore(datanode.ReplicaInfo) *store { return &store{counts: map[string]int{}} }
 
-// SetDataVersion makes the store a replicated.VersionedMachine.
+var _ replicated.VersionedMachine = (*store)(nil)
+
 func (s *store) SetDataVersion(version uint32) { s.version = version }
 
 // Apply executes "set N" or "add N".

@@ -85,6 +85,7 @@ func (m diskMachine) Applied() (datanode.Position, error) { return m.Position, n
 func (m diskMachine) Size() uint64 { return 0 }
 
 func (m diskMachine) Query(read replicated.Read) ([]byte, error) {
+	sleepIfAsked(read.Query)
 	return []byte(m.Rows[read.Key]), nil
 }
 

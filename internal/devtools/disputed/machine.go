@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/replicated"
@@ -101,7 +102,18 @@ func (m *Machine) Apply(key string, value []byte) ([]byte, error) {
 }
 
 // Query implements replicated.StateMachine.
-func (m *Machine) Query(key string, _ []byte) ([]byte, error) { return []byte(m.rows[key]), nil }
+func (m *Machine) Query(key string, query []byte) ([]byte, error) {
+	sleepIfAsked(query)
+	return []byte(m.rows[key]), nil
+}
+
+// sleepIfAsked executes the query "sleep DURATION". It ignores the caller, and keeps writes waiting.
+func sleepIfAsked(query []byte) {
+	if text, ok := strings.CutPrefix(string(query), "sleep "); ok {
+		delay, _ := time.ParseDuration(text)
+		time.Sleep(delay)
+	}
+}
 
 // snapshot is the saved state of a Machine.
 type snapshot struct {

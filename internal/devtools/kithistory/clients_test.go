@@ -22,7 +22,8 @@ const (
 	// before each put, so that no put hides a lost write.
 	coldClients, coldKeys, coldValueBytes = 2, 400, 32 << 10
 
-	maxPause = 30 * time.Millisecond
+	maxPause     = 30 * time.Millisecond
+	maxQueryTime = time.Second
 	// maxRecordedBytes is the longest value that the history has in full.
 	maxRecordedBytes = 32
 )
@@ -89,9 +90,34 @@ func (f *frontend) useColdKey(ctx context.Context, unique string) error {
 	return f.write(ctx, key, keyhistory.Operation{Kind: keyhistory.Put, Value: string(value)})
 }
 
+// readSlowly sends slow queries for hot keys until ctx is done, and abandons half of them. It
+// returns the numbers of those that have succeeded, and of those that it has abandoned.
+func (f *frontend) readSlowly(ctx context.Context, pause time.Duration) (succeeded, abandoned int) {
+	for n := 0; loadgen.Sleep(ctx, pause); n++ {
+		delay := maxQueryTime/4 + time.Duration(f.random.Int64N(int64(maxQueryTime*3/4)))
+		timeout := 10 * time.Second
+		if n%2 == 1 {
+			timeout = delay / 2
+		}
+		limited, cancel := context.WithTimeout(ctx, timeout)
+		_, err := f.query(limited, f.history.KeyOf(f.random.IntN(hotKeys)), "sleep "+delay.String())
+		cancel()
+		if err == nil {
+			succeeded++
+		} else if timeout < delay {
+			abandoned++
+		}
+	}
+	return succeeded, abandoned
+}
+
 func (f *frontend) read(ctx context.Context, key string) (string, error) {
+	return f.query(ctx, key, "")
+}
+
+func (f *frontend) query(ctx context.Context, key, query string) (string, error) {
 	began := f.history.Tick()
-	value, err := f.db.Read(ctx, kitcluster.Table, key, nil)
+	value, err := f.db.Read(ctx, kitcluster.Table, key, []byte(query))
 	if result := outcomeOf(err); result != keyhistory.Unknown {
 		f.history.Record(f.id, key, began, keyhistory.Operation{Kind: keyhistory.Get, Value: shorten(string(value)), Outcome: result})
 	}

@@ -6,6 +6,8 @@
 //
 // The datanode has the command line of examples/kv. A write puts its value, and an empty value
 // deletes the key. "\xff"+old+"\xff"+new is a compare-and-set, which is refused on a mismatch.
+// The query "sleep DURATION" is a slow get. examples/pebble runs it beside writes, and ends it with
+// its caller. Package disputed does neither, and examples/kv doesn't sleep.
 //
 // Each datanode has its own ext4 image. A power cut shuts that file system down without a flush, as
 // xfstests does, so all files lose the data that was not synced. That needs root. It doesn't tear

@@ -85,6 +85,8 @@ func (r *releasesRun) checkReleases() {
 	defer r.history.Check(r.t, r.Dir) // also if the cluster doesn't recover
 	stopClients := r.startClients()
 	defer stopClients()
+	stopSlowReader := r.startSlowReader(3 * maxQueryTime) // writes wait for these queries
+	defer stopSlowReader()
 	if r.gated {
 		r.holdDataVersion()
 	}
@@ -101,6 +103,7 @@ func (r *releasesRun) checkReleases() {
 	if r.gated {
 		r.raiseDataVersion()
 	}
+	stopSlowReader()
 	stopClients()
 	r.finishRollout(r.releases[0])
 	r.readAllKeys()

@@ -61,9 +61,12 @@ func TestKitHistory(t *testing.T) {
 	defer r.history.Check(t, r.Dir) // also if the cluster doesn't recover
 	stopClients := r.startClients()
 	defer stopClients()
+	stopSlowReader := r.startSlowReader(maxPause)
+	defer stopSlowReader()
 
 	r.injectFaults()
 	must(t, r.AwaitInSync(t.Context()))
+	stopSlowReader()
 	stopClients()
 	r.readAllKeys()
 }
@@ -138,6 +141,24 @@ func (r *run) startClients() (stop func()) {
 	return func() {
 		cancel()
 		clients.Wait()
+	}
+}
+
+// startSlowReader starts a client with slow and abandoned queries, and a pause between them.
+func (r *run) startSlowReader(pause time.Duration) (stop func()) {
+	db, err := r.NewClient()
+	must(r.t, err)
+	f := &frontend{id: hotClients + coldClients, db: db, history: r.history, random: rand.New(rand.NewPCG(r.random.Uint64(), 0))}
+	ctx, cancel := context.WithCancel(r.t.Context())
+	var reader sync.WaitGroup
+	reader.Go(func() {
+		defer db.Close()
+		succeeded, abandoned := f.readSlowly(ctx, pause)
+		r.t.Logf("%d slow queries have succeeded, and %d were abandoned", succeeded, abandoned)
+	})
+	return func() {
+		cancel()
+		reader.Wait()
 	}
 }
 
