@@ -17,8 +17,9 @@ import (
 
 // RowSampler is a Store or a Replica from whose rows metasrv can choose a split point.
 type RowSampler interface {
-	// SampleRows returns the given columns of up to limit rows, drawn uniformly from the region. It
-	// runs beside all other calls, and may take minutes.
+	// SampleRows returns the given columns of up to limit rows of the region. A split halves the
+	// sample, so a row should appear in proportion to its size, repeatedly if need be. RowSample
+	// does that. SampleRows runs beside all other calls, and may take minutes.
 	SampleRows(ctx context.Context, region metasrv.RegionID, columns []string, limit int) ([][]partition.Value, error)
 }
 

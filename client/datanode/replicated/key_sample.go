@@ -3,7 +3,6 @@ package replicated
 import (
 	"cmp"
 	"context"
-	"math/rand/v2"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/datanode"
@@ -11,21 +10,27 @@ import (
 	"github.com/metasrv/metasrv/router/partition"
 )
 
+const (
+	// maxSampledKeyBytes bounds the memory of a sample. Longer keys are cut, so that they fit a
+	// heartbeat and can be split points.
+	maxSampledKeyBytes = 4000
+	// sampledRowOverhead estimates the bytes that a store needs beside a row's key and value.
+	sampledRowOverhead = 16
+)
+
 // recordKey offers the key of a request to the sampler from which metasrv plans splits.
 func (s *service) recordKey(route *datanode.Route, key []byte) {
-	s.node.RecordKeys(metasrv.RegionID(route.GetRegionId()), 1, func(int, string) (partition.Value, bool) { return partition.Bytes(key), true })
+	s.node.RecordKeys(metasrv.RegionID(route.GetRegionId()), 1, func(int, string) (partition.Value, bool) {
+		return partition.Bytes(key[:min(len(key), maxSampledKeyBytes)]), true
+	})
 }
 
-// SampleRows implements datanode.RowSampler by reservoir sampling.
-func (r *replica) SampleRows(ctx context.Context, _ metasrv.RegionID, _ []string, limit int) (rows [][]partition.Value, err error) {
-	seen := 0
-	err = r.backend.scan("", "", func(key string, _ []byte) bool {
-		if seen++; seen <= limit {
-			rows = append(rows, frontend.Key(key))
-		} else if i := rand.IntN(seen); i < limit {
-			rows[i] = frontend.Key(key)
-		}
+// SampleRows implements datanode.RowSampler.
+func (r *replica) SampleRows(ctx context.Context, _ metasrv.RegionID, _ []string, limit int) ([][]partition.Value, error) {
+	sample := datanode.RowSample{Limit: limit}
+	err := r.backend.scan("", "", func(key string, value []byte) bool {
+		sample.Add(len(key)+len(value)+sampledRowOverhead, func() []partition.Value { return frontend.Key(key[:min(len(key), maxSampledKeyBytes)]) })
 		return ctx.Err() == nil
 	})
-	return rows, cmp.Or(err, ctx.Err())
+	return sample.Keys(), cmp.Or(err, ctx.Err())
 }

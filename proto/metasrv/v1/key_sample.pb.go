@@ -107,7 +107,8 @@ type KeySample struct {
 	SampleId uint64                 `protobuf:"varint,1,opt,name=sample_id,json=sampleId,proto3" json:"sample_id,omitempty"`
 	// Why there is no sample (human-readable).
 	Error string `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
-	// A uniform sample of the stored rows.
+	// A sample of the stored rows, which a split halves. Rows should appear in proportion to their
+	// sizes. A uniform sample halves the number of rows.
 	Stored []*RangeBound `protobuf:"bytes,3,rep,name=stored,proto3" json:"stored,omitempty"`
 	// A uniform sample of the rows that were written or read, in the order of their requests. A key
 	// without values stands for a row of a scan.
