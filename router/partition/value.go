@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -193,6 +194,15 @@ func (v Value) String() string {
 		return "'" + time.Unix(0, v.int()).UTC().Format(time.RFC3339Nano) + "'"
 	}
 	return v.kind.String()
+}
+
+// QuotedText returns bytes that are printable UTF-8 as an SQL string: in single quotes, with quotes
+// doubled, and without escapes. ok is false for other bytes, and for values of other types.
+func (v Value) QuotedText() (text string, ok bool) {
+	if v.kind != kindBytes || !utf8.ValidString(v.str) || strings.ContainsFunc(v.str, func(r rune) bool { return !strconv.IsPrint(r) }) {
+		return "", false
+	}
+	return "'" + strings.ReplaceAll(v.str, "'", "''") + "'", true
 }
 
 func quote(s string) string {

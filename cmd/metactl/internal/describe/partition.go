@@ -1,7 +1,9 @@
 package describe
 
 import (
+	"encoding/hex"
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -42,17 +44,17 @@ func RegionCount(rule *metasrvpb.PartitionRule) uint64 {
 
 // Partition formats the row predicate of region under the table's partition rule. Tables
 // created through the GreptimeDB protocol have no rule, so it falls back to the region's own
-// bounds.
-func Partition(rule *metasrvpb.PartitionRule, region *metasrvpb.Region) string {
+// bounds. For a terminal, bounds of bytes appear as text if they are printable.
+func Partition(rule *metasrvpb.PartitionRule, region *metasrvpb.Region, terminal bool) string {
 	switch r := rule.GetRule().(type) {
 	case *metasrvpb.PartitionRule_Range:
-		return describeRange(r.Range, int(region.GetPartitionNumber()))
+		return describeRange(r.Range, int(region.GetPartitionNumber()), terminal)
 	case *metasrvpb.PartitionRule_Hash:
 		return fmt.Sprintf("hash(%s) mod %d = %d",
 			strings.Join(r.Hash.GetColumns(), ", "), r.Hash.GetPartitions(), region.GetPartitionNumber())
 	case *metasrvpb.PartitionRule_Expression:
 		if all, i := r.Expression.GetPartitions(), int(region.GetPartitionNumber()); i < len(all) {
-			return partition.FormatExpression(all[i], nil)
+			return Literals(partition.FormatExpression(all[i], nil), terminal)
 		}
 	}
 	if p := region.GetPartition(); len(p.GetColumnList()) > 0 {
@@ -61,17 +63,36 @@ func Partition(rule *metasrvpb.PartitionRule, region *metasrvpb.Region) string {
 	return "all rows"
 }
 
-func describeRange(r *metasrvpb.RangeRule, number int) string {
+// literal matches a string or bytes in the SQL of package partition.
+var literal = regexp.MustCompile(`x?'[^']*'`)
+
+// Literals returns a bound or an expression that package partition has formatted. For a terminal,
+// it replaces bytes that are printable, such as x'6d', with their text.
+func Literals(sql string, terminal bool) string {
+	if !terminal {
+		return sql
+	}
+	return literal.ReplaceAllStringFunc(sql, func(match string) string {
+		digits, isBytes := strings.CutPrefix(strings.TrimSuffix(match, "'"), "x'")
+		b, err := hex.DecodeString(digits)
+		if text, ok := partition.Bytes(b).QuotedText(); ok && isBytes && err == nil {
+			return text
+		}
+		return match
+	})
+}
+
+func describeRange(r *metasrvpb.RangeRule, number int, terminal bool) string {
 	if number >= len(r.GetBounds()) {
 		return "unknown partition " + strconv.Itoa(number)
 	}
 	columns := formatTuple(r.GetColumns())
 	lower, upper := "", ""
 	if number > 0 {
-		lower = boundText(r.Bounds[number-1])
+		lower = boundText(r.Bounds[number-1], terminal)
 	}
 	if !isMaxBound(r.Bounds[number]) {
-		upper = boundText(r.Bounds[number])
+		upper = boundText(r.Bounds[number], terminal)
 	}
 	switch {
 	case lower == "" && upper == "":
@@ -93,10 +114,10 @@ func isMaxBound(b *metasrvpb.RangeBound) bool {
 	return true
 }
 
-func boundText(b *metasrvpb.RangeBound) string {
+func boundText(b *metasrvpb.RangeBound, terminal bool) string {
 	values := make([]string, len(b.GetValues()))
 	for i, v := range b.GetValues() {
-		values[i] = valueText(v)
+		values[i] = valueText(v, terminal)
 	}
 	return formatTuple(values)
 }
@@ -108,7 +129,7 @@ func formatTuple(parts []string) string {
 	return "(" + strings.Join(parts, ", ") + ")"
 }
 
-func valueText(v *metasrvpb.Value) string {
+func valueText(v *metasrvpb.Value, terminal bool) string {
 	switch k := v.GetKind().(type) {
 	case *metasrvpb.Value_MaxValue:
 		return "MAXVALUE"
@@ -123,6 +144,9 @@ func valueText(v *metasrvpb.Value) string {
 	case *metasrvpb.Value_StringValue:
 		return strconv.Quote(k.StringValue)
 	case *metasrvpb.Value_BytesValue:
+		if text, ok := partition.Bytes(k.BytesValue).QuotedText(); ok && terminal {
+			return text
+		}
 		return fmt.Sprintf("0x%x", k.BytesValue)
 	case *metasrvpb.Value_TimestampValue:
 		return time.Unix(0, k.TimestampValue).UTC().Format(time.RFC3339Nano)

@@ -35,6 +35,9 @@ func NewGrid(to *Printer, columns ...string) *Grid {
 	return g
 }
 
+// Terminal reports whether g prints to a terminal.
+func (g *Grid) Terminal() bool { return g.out.Terminal }
+
 // Row adds a row, and escapes control characters in its cells.
 func (g *Grid) Row(cells ...string) {
 	for i, text := range cells {

@@ -83,7 +83,7 @@ func addProcedureRows(g *output.Grid, page *metasrvpb.ListProceduresResponse) {
 		if p.ParentId != 0 {
 			part = output.Number(p.ParentId)
 		}
-		g.Row(output.Number(p.ProcedureId), Kind(p), procedureSubject(p), procedureState(p), Step(p),
+		g.Row(output.Number(p.ProcedureId), Kind(p), procedureSubject(p, g.Terminal()), procedureState(p), Step(p),
 			procedureProgress(p), procedureAge(p), procedureETA(p), part, p.WaitingFor)
 	}
 }
@@ -103,13 +103,13 @@ func Step(p *metasrvpb.Procedure) string {
 }
 
 // procedureSubject returns the region, the table or the node that a procedure changes.
-func procedureSubject(p *metasrvpb.Procedure) string {
+func procedureSubject(p *metasrvpb.Procedure, terminal bool) string {
 	var s string
 	switch {
 	case p.Kind == metasrvpb.ProcedureKind_PROCEDURE_KIND_TRUNCATE_TABLE && p.TableName != nil:
 		return "table " + describe.TableName(p.TableName)
 	case len(p.SourceRegionIds) > 0:
-		return strings.TrimSuffix(describe.Regions(p.SourceRegionIds)+" at "+p.SplitAt, " at ")
+		return strings.TrimSuffix(describe.Regions(p.SourceRegionIds)+" at "+describe.Literals(p.SplitAt, terminal), " at ")
 	case p.RegionId != 0:
 		s = "region " + metasrv.RegionID(p.RegionId).String()
 	case p.Replicas != 0 && p.TableName != nil:
@@ -176,7 +176,7 @@ func printProcedure(w *output.Printer, p *metasrvpb.Procedure) {
 	g := output.NewGrid(w)
 	g.Row("Procedure", output.Number(p.ProcedureId))
 	g.Row("Kind", Kind(p))
-	g.Row("What", procedureSubject(p))
+	g.Row("What", procedureSubject(p, w.Terminal))
 	if p.TableName != nil {
 		g.Row("Table", describe.TableName(p.TableName))
 	}

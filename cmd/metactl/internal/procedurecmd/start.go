@@ -76,7 +76,7 @@ func startProcedure(ctx context.Context, env *ctl.Env, req *metasrvpb.StartProce
 			return nil
 		}
 		return env.PrintResponse(resp, func(w *output.Printer) {
-			w.Printf("procedure %d (%s) has started: %s\n", id, Kind(p), procedureSubject(p))
+			w.Printf("procedure %d (%s) has started: %s\n", id, Kind(p), procedureSubject(p, w.Terminal))
 			if !wait {
 				w.Printf("wait for it: metactl procedure get %d --wait\n", id)
 			}

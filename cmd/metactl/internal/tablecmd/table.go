@@ -195,7 +195,7 @@ func showTableRoute(ctx context.Context, env *ctl.Env, c *client.Client, name me
 				followers[i] = peerText(resp.Peers, index)
 			}
 			g.Row(metasrv.RegionID(r.GetRegion().GetId()).String(),
-				describe.Partition(t.GetPartitionRule(), r.GetRegion()),
+				describe.Partition(t.GetPartitionRule(), r.GetRegion(), w.Terminal),
 				peerText(resp.Peers, r.LeaderPeerIndex), strings.Join(followers, ", "),
 				output.Number(r.LeaderEpoch), output.Number(r.ConfVersion))
 		}
