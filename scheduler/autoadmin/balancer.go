@@ -46,6 +46,7 @@ type balancer struct {
 	departures  departures
 	// repartitionedAt records when the regions of a table were last split, merged or truncated.
 	repartitionedAt map[metasrv.TableID]time.Time
+	keyChecks       keyChecks
 
 	// fingerprint is a hash that detects changes of the nodes and the settings. Placement is
 	// checked in every round until fastRecheckUntil, and after that at nextPlacementCheck.
@@ -71,7 +72,8 @@ func newBalancer(window time.Duration, now time.Time) balancer {
 		lastChanges: changeTimesByRegion{}, departures: departures{},
 		repartitionedAt: map[metasrv.TableID]time.Time{},
 		trackRecords:    map[metasrvpb.SchedulerPolicy]*trackRecord{}, baselines: map[metasrv.RegionID]*baseline{},
-		retries: map[metasrvpb.SchedulerPolicy]*metasrvpb.PolicyRetry{},
+		retries:   map[metasrvpb.SchedulerPolicy]*metasrvpb.PolicyRetry{},
+		keyChecks: keyChecks{all: map[splitAttempt]*keyCheck{}},
 	}
 }
 
@@ -108,6 +110,10 @@ const (
 	scopePlacementFixes
 	scopeAll
 )
+
+// plansSplits reports whether a plan considers splits. While the capacities are unknown, as in an
+// idle cluster, no plan has scopeAll. Regions can still be too large then.
+func (m *roundState) plansSplits(what planScope) bool { return what == scopeAll || m.Missing != "" }
 
 // duePlanScope returns which kinds of changes should be planned in this round.
 func (b *balancer) duePlanScope(m *roundState, loadKnown bool) planScope {
@@ -158,7 +164,7 @@ func (b *balancer) planChanges(m *roundState, what planScope, c *clusterModel, l
 	}
 	a = admitProposals(wanted, lim, m.open)
 	b.recordBaselines(m, a.accepted)
-	if what == scopeAll && c.Splits {
+	if m.plansSplits(what) && c.Splits {
 		wanted = append(wanted, b.planSplits(m, c, lim, splits, &a)...)
 	}
 	b.explainOverloads(m, c, lim, a)

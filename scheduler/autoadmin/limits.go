@@ -30,6 +30,7 @@ type admissionLimits struct {
 	// backoffs contains the regions whose last decision failed or was rejected.
 	backoffs map[metasrv.RegionID]regionBackoff
 	// splitBackoffs contains the splits and merges that have recently failed or were rejected.
+	// Their backoffs may have ended.
 	splitBackoffs map[splitAttempt]splitBackoff
 }
 
@@ -158,7 +159,6 @@ func (b *balancer) buildLimits(m *roundState, budget *copies.Budget, latest deci
 			lim.backOff(d, rejectionBackoff)
 		}
 	}
-	lim.dropExpiredSplitBackoffs()
 	return lim, nil
 }
 

@@ -32,6 +32,7 @@ func (l *Loop) planIfDue(ctx context.Context, m *roundState, status *roundStatus
 	if status.blockReason != "" {
 		return nil
 	}
+	l.advanceKeyChecks(ctx, m)
 	what := l.duePlanScope(m, status.loadBlockReason == "")
 	if what == scopeNone || what == scopePlacementFixes && m.now.Before(l.placementCheckNotBefore) {
 		return nil
@@ -140,11 +141,12 @@ func (l *Loop) loadRegionsAndPlan(ctx context.Context, m *roundState, what planS
 	}
 	p := newPlanResult(m, wanted, a)
 	p.assessment, p.regions = l.planner.Assessment(), newRegionInputs(c)
+	p.failedSplits = c.failedSplits(m, lim)
 	for _, problem := range l.planner.Problems() {
 		policy := policyByName[problem.Policy]
 		p.heldByPolicy[policy] = appendUnique(p.heldByPolicy[policy], problem.Why)
 	}
-	if what == scopeAll {
+	if m.plansSplits(what) {
 		status.loadPlan = p
 	}
 	status.plan = p
@@ -159,6 +161,8 @@ type planResult struct {
 	// heldByPolicy and heldByRegion record why proposed changes were held back.
 	heldByPolicy map[metasrvpb.SchedulerPolicy][]string
 	heldByRegion map[metasrv.RegionID]string
+	// failedSplits says why the last splits of each region have failed.
+	failedSplits map[metasrv.RegionID][]string
 	// assessment evaluates what-if changes with the load data of this plan. It identifies each node
 	// by its index in the nodes field.
 	assessment *balance.Assessment

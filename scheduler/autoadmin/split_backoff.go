@@ -2,7 +2,7 @@ package autoadmin
 
 import (
 	"fmt"
-	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -30,6 +30,10 @@ type splitBackoff struct {
 
 func (b splitBackoff) until() time.Time { return time.UnixMilli(b.last.EndedAtMs).Add(b.delay) }
 
+func (b splitBackoff) failure() string {
+	return fmt.Sprintf("decision %d: %s", b.last.DecisionId, strings.TrimSuffix(b.last.Note, "."))
+}
+
 // addSplitOutcome counts a split or a merge towards its backoff. Call it with the newest first.
 func (l *admissionLimits) addSplitOutcome(d *metasrvpb.Decision) {
 	b, again := l.splitBackoffs[attemptOf(d)]
@@ -46,26 +50,51 @@ func (l *admissionLimits) addSplitOutcome(d *metasrvpb.Decision) {
 	l.splitBackoffs[attemptOf(d)] = b
 }
 
-func (l *admissionLimits) dropExpiredSplitBackoffs() {
-	maps.DeleteFunc(l.splitBackoffs, func(_ splitAttempt, b splitBackoff) bool { return !l.now.Before(b.until()) })
+// backsOff reports whether an attempt has to wait.
+func (l *admissionLimits) backsOff(attempt splitAttempt) bool {
+	b, ok := l.splitBackoffs[attempt]
+	return ok && l.now.Before(b.until())
 }
 
 // splitBackoffReason returns why d must not repeat an earlier decision yet, or "".
 func (l *admissionLimits) splitBackoffReason(d *metasrvpb.Decision) string {
-	b, ok := l.splitBackoffs[attemptOf(d)]
+	b := l.splitBackoffs[attemptOf(d)]
 	switch {
-	case !ok:
+	case !l.backsOff(attemptOf(d)):
 		return ""
 	case b.last.State == metasrvpb.DecisionState_DECISION_STATE_REJECTED:
 		return regionBackoff{until: b.until(), rejected: true}.reason(metasrv.RegionID(d.RegionId))
 	}
-	return fmt.Sprintf("decision %d: %s. The next attempt may begin at %s", b.last.DecisionId, strings.TrimSuffix(b.last.Note, "."), formatDate(b.until()))
+	return fmt.Sprintf("%s. The next attempt may begin at %s", b.failure(), formatDate(b.until()))
+}
+
+// failedSplits returns why the last splits of each region have failed. A failure counts during its
+// backoff, and while the next attempt is open. For its size, the region must still be too large.
+func (c *clusterModel) failedSplits(m *roundState, lim *admissionLimits) map[metasrv.RegionID][]string {
+	failed := map[metasrv.RegionID][]string{}
+	for attempt, b := range lim.splitBackoffs {
+		id := attempt.region
+		i := c.regionIndex(id)
+		switch next := m.splitAdvice[id]; {
+		case i < 0, attempt.kind != metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION, b.last.State != metasrvpb.DecisionState_DECISION_STATE_FAILED:
+		case attempt.bySize && c.Regions[i].MB <= float64(m.SplitBytes)/1e6:
+		case lim.backsOff(attempt):
+			failed[id] = append(failed[id], lim.splitBackoffReason(b.last))
+		case next != nil && attemptOf(next) == attempt:
+			failed[id] = append(failed[id], b.failure())
+		}
+	}
+	for _, reasons := range failed {
+		slices.Sort(reasons)
+	}
+	return failed
 }
 
 // markRefusedSplits lets the planner choose other regions than those in a backoff.
 func (c *clusterModel) markRefusedSplits(lim *admissionLimits) {
 	for attempt := range lim.splitBackoffs {
-		if i := c.regionIndex(attempt.region); i >= 0 && attempt.kind == metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION && !attempt.bySize {
+		i := c.regionIndex(attempt.region)
+		if i >= 0 && attempt.kind == metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION && !attempt.bySize && lim.backsOff(attempt) {
 			c.Regions[i].SplitRefused = true
 		}
 	}

@@ -77,8 +77,8 @@ func (b *balancer) planSplits(m *roundState, c *clusterModel, lim *admissionLimi
 			continue
 		}
 		why := lim.splitBackoffReason(d)
-		if auto || bySize { // a region that is too busy is worth naming even if metasrv can't split it
-			why = cmp.Or(why, s.obstacle(id))
+		if why == "" && (auto || bySize) { // a region that is too busy is worth naming even if metasrv can't split it
+			why = s.obstacleOrKey(d)
 		}
 		if auto {
 			why = cmp.Or(why, s.waitReason(d))
@@ -116,7 +116,7 @@ func (s *splitPlanner) largeRegions() (splits []proposal) {
 			}
 			large++
 			rank := r.MB
-			if _, refused := s.lim.splitBackoffs[splitAttempt{s.c.regionID(i), metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION, true}]; refused || s.c.unableNode(r) != nil {
+			if s.lim.backsOff(splitAttempt{s.c.regionID(i), metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION, true}) || s.c.unableNode(r) != nil {
 				rank = limit
 			}
 			if rank > best.rank {
@@ -174,6 +174,17 @@ func (s *splitPlanner) obstacle(id metasrv.RegionID) string {
 			id, regions, s.needed[table], id)
 	}
 	return ""
+}
+
+// obstacleOrKey is like obstacle. But if a hash table is not worth doubling, it names the key that
+// causes d, once a check has found one.
+func (s *splitPlanner) obstacleOrKey(d *metasrvpb.Decision) string {
+	id := metasrv.RegionID(d.RegionId)
+	why := s.obstacle(id)
+	if why == "" || s.rules[id.Table()].GetHash() == nil || s.c.unableNode(&s.c.Regions[s.c.regionIndex(id)]) != nil {
+		return why
+	}
+	return cmp.Or(s.keyChecks.refusal(d, s.m.now), why)
 }
 
 // waitReason returns why an automatic split must wait, or "".

@@ -24,8 +24,10 @@ type splitWorld struct {
 	*world
 	// wcus and bytes belong to region 0 of each table. Regions that splits make have half of them.
 	wcus, bytes uint64
-	// requestedKey returns the key of the nth request.
-	requestedKey func(n int) int
+	// requestedKey returns the key of the nth request, and storedKey the nth sampled row's key.
+	requestedKey, storedKey func(n int) int
+	// scans counts the samples of rows.
+	scans int
 	// copying keeps new replicas out of the in-sync set, so that no move finishes.
 	copying bool
 }
@@ -36,6 +38,7 @@ func simulateSplits(t *testing.T, regions int, test func(w *splitWorld)) {
 	termtest.SkipUnderRace(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := &splitWorld{world: &world{Cluster: clustertest.New(t), t: t, loadHistory: history.NewStore(), window: 20 * time.Second}, wcus: 900, bytes: 1e6, requestedKey: scattered}
+		w.storedKey = func(n int) int { return 10 * n }
 		w.SequentialNumbers = true
 		w.Schema = &metasrvpb.TableSchema{PrimaryKey: []string{"host"}, Columns: []*metasrvpb.Column{{Name: "host", Type: metasrvpb.DataType_DATA_TYPE_INT64}}}
 		w.begin(regions)
@@ -68,7 +71,9 @@ func (w *splitWorld) sample(request *metasrvpb.SampleKeys) *metasrvpb.KeySample 
 	sample := &metasrvpb.KeySample{Requests: 100}
 	list, key := &sample.Requested, w.requestedKey
 	if request.DurationMs == 0 {
-		list, key = &sample.Stored, func(n int) int { return 10 * n }
+		list = &sample.Stored
+		key = w.storedKey
+		w.scans++
 	}
 	for n := range 100 {
 		*list = append(*list, &metasrvpb.RangeBound{Values: []*metasrvpb.Value{partition.Int64(int64(key(n))).Proto()}})
@@ -160,8 +165,8 @@ func TestNewLoadCausesASplit(t *testing.T) {
 
 func TestSplitThatCannotHelp(t *testing.T) {
 	for reason, key := range map[string]func(int) int{
-		"one value of (host) has 100 % of its load": func(int) int { return 7 },
-		"its key (host) only rises":                 func(n int) int { return n },
+		"one value of (host), 7, has 100 % of its load": func(int) int { return 7 },
+		"its key (host) only rises":                     func(n int) int { return n },
 	} {
 		simulateSplits(t, 1, func(w *splitWorld) {
 			w.requestedKey = key
@@ -244,22 +249,15 @@ func TestMergeAdvice(t *testing.T) {
 	simulateSplits(t, 1, func(w *splitWorld) {
 		w.wcus, w.bytes = 0, 11e9
 		w.pass(2 * time.Minute)
-		skip := func(d time.Duration) {
-			w.end()
-			w.end = nil
-			time.Sleep(time.Until(time.Now().Add(d).Truncate(time.Minute).Add(-10 * time.Second))) // the first window ends with a minute
-			w.lead()
-			w.pass(3 * time.Minute)
-		}
 		w.bytes = 1e6
-		skip(2 * time.Hour)
+		w.skip(2 * time.Hour)
 		w.wcus = 400
 		w.pass(2 * time.Minute)
 		w.wcus = 0
 		w.pass(time.Minute)
-		skip(23 * time.Hour)
+		w.skip(23 * time.Hour)
 		w.wantSplits("DONE")
-		skip(3 * time.Hour)
+		w.skip(3 * time.Hour)
 		w.review(w.wantSplits("DONE PROPOSED")[1].DecisionId, true)
 		w.pass(2 * time.Minute)
 		w.wantSplits("DONE DONE")

@@ -36,7 +36,7 @@ type roundStatus struct {
 	balance          *metasrvpb.LoadBalance
 	exclusionReasons map[metasrv.NodeID]string
 	// plan is the latest plan of any scope. loadPlan is the latest plan that included load
-	// balancing. Both may be nil.
+	// balancing or splits. Both may be nil.
 	plan, loadPlan *planResult
 	overloads      []health.Problem
 	retries        map[metasrvpb.SchedulerPolicy]*metasrvpb.PolicyRetry
@@ -143,9 +143,12 @@ func (l *Loop) WhyNotMoved(id metasrv.RegionID) []string {
 	if f.blockReason != "" && !f.halted {
 		why = append(why, f.blockReason)
 	}
+	if f.plan != nil {
+		why = append(why, f.plan.failedSplits[id]...)
+	}
 	for _, p := range []*planResult{f.plan, f.loadPlan} {
 		if p != nil && p.heldByRegion[id] != "" {
-			return append(why, p.heldByRegion[id])
+			return appendUnique(why, p.heldByRegion[id])
 		}
 	}
 	if f.blockReason == "" && f.loadBlockReason != "" {

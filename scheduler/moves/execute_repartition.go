@@ -3,6 +3,7 @@ package moves
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -64,10 +65,39 @@ func (s *clusterSnapshot) repartitionRequest(d *metasrvpb.Decision, record route
 	}
 	at, err := s.helpfulSplitKey(d, record.Table, region)
 	if err != nil && !errors.Is(err, ErrSampling) {
-		err = metasrv.ErrCannotRepartition.With("region %s is not split, because %s", metasrv.RegionID(d.RegionId), err)
+		err = metasrv.ErrCannotRepartition.With("%s", splitRefusal(d, err))
 	}
 	split := &metasrvpb.SplitRegion{RegionId: d.RegionId, At: at.GetValues()}
 	return &metasrvpb.StartProcedureRequest{Reason: d.Reason, Procedure: &metasrvpb.StartProcedureRequest_SplitRegion{SplitRegion: split}}, err
+}
+
+// FindDominantKey samples the keys for a split without starting it. If one key makes the split
+// useless, it returns a text for operators that names the key. Call it again after ErrSampling.
+func (d *Loop) FindDominantKey(ctx context.Context, split *metasrvpb.Decision) (refusal string, err error) {
+	obs := d.observe(ctx, d.View(), nil)
+	record, region, err := obs.regionWithTable(split.RegionId)
+	if err == nil {
+		_, err = obs.helpfulSplitKey(split, record.Table, region)
+	}
+	if !errors.Is(err, ErrSampling) {
+		d.Tracker.ForgetKeySamples(metasrv.RegionID(split.RegionId))
+	}
+	if errors.Is(err, splitkey.ErrDominantKey) {
+		return splitRefusal(split, err), nil
+	}
+	return "", err
+}
+
+// splitRefusal describes an error of helpfulSplitKey. For a dominant key, it adds the remedies.
+func splitRefusal(d *metasrvpb.Decision, err error) string {
+	text := fmt.Sprintf("region %s is not split, because %s", metasrv.RegionID(d.RegionId), err)
+	switch {
+	case !errors.Is(err, splitkey.ErrDominantKey):
+		return text
+	case d.Cause == metasrvpb.AdviceCause_ADVICE_CAUSE_REGION_SIZE:
+		return text + ". Delete rows of that key, spread them over several keys, or raise the limit (metactl scheduler limits --split-mb)"
+	}
+	return text + ". Send that key fewer requests, spread them over several keys, or add a larger datanode"
 }
 
 // helpfulSplitKey returns a key that removes the cause of a decision, or why there is none. The key
@@ -87,8 +117,9 @@ func (s *clusterSnapshot) helpfulSplitKey(d *metasrvpb.Decision, table *storagep
 			return at, err
 		}
 	}
-	if shape.Modulus > 0 && slices.Equal(shape.Columns, table.Schema.GetPrimaryKey()) {
-		return nil, nil // the hash of a unique key divides the rows
+	at, err := s.keyByRows(region, shape, splitkey.MinShare)
+	if errors.Is(err, errNoSample) && shape.Modulus > 0 && slices.Equal(shape.Columns, table.Schema.GetPrimaryKey()) {
+		return nil, nil // the hash of a unique key divides the rows, and probably the bytes
 	}
-	return s.keyByRows(region, shape, splitkey.MinShare)
+	return at, err
 }

@@ -3,6 +3,7 @@
 package splitkey
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -15,12 +16,14 @@ import (
 )
 
 const (
-	// MinShare is the part of the load or of the rows that each half must get for a split to help.
+	// MinShare is the part of the load or of the data that each half must get for a split to help.
 	MinShare = 0.2
 	// minRequests is the number of requests from which a sample stands for the load.
 	minRequests = 8
 	// maxKeyBytes limits a chosen bound, because each route of the table carries it.
 	maxKeyBytes = 4 << 10
+	// maxShownRunes limits a key in an error, because decisions store the error.
+	maxShownRunes = 120
 )
 
 // The errors of ByLoad for samples that say nothing about the keys of the load.
@@ -28,6 +31,9 @@ var (
 	ErrFewRequests = errors.New("its leader has recorded too few requests")
 	ErrScans       = errors.New("most of its load is scans")
 )
+
+// ErrDominantKey is wrapped by the errors that name a key with much of the load or of the data.
+var ErrDominantKey = errors.New("a split can't divide a key")
 
 // Region is the region to split.
 type Region struct {
@@ -40,6 +46,23 @@ type Region struct {
 }
 
 type key []partition.Value
+
+// String returns k for operators. Printable bytes appear as text, and a long key is cut.
+func (k key) String() string {
+	values := make([]string, len(k))
+	for i, v := range k {
+		text, _ := v.QuotedText()
+		values[i] = cmp.Or(text, v.String())
+	}
+	text := strings.Join(values, ", ")
+	if len(k) > 1 {
+		text = "(" + text + ")"
+	}
+	if runes := []rune(text); len(runes) > maxShownRunes {
+		return string(runes[:maxShownRunes]) + "..."
+	}
+	return text
+}
 
 // ByLoad returns the first key of the upper half that divides the sampled requests best.
 func (r Region) ByLoad(sample *metasrvpb.KeySample) (*metasrvpb.RangeBound, error) {
@@ -57,8 +80,8 @@ func (r Region) ByLoad(sample *metasrvpb.KeySample) (*metasrvpb.RangeBound, erro
 	return r.divide(keys, MinShare, "load")
 }
 
-// ByRows returns the first key of the upper half that divides the stored rows best. Each half must
-// get some rows, and at least minShare of them.
+// ByRows returns the first key of the upper half that divides the sample of stored rows best. The
+// datanode should have weighted the rows by size. Each half must get some, and at least minShare.
 func (r Region) ByRows(sample *metasrvpb.KeySample, minShare float64) (*metasrvpb.RangeBound, error) {
 	keys, err := r.decode(sample.GetStored())
 	if err != nil {
@@ -67,7 +90,7 @@ func (r Region) ByRows(sample *metasrvpb.KeySample, minShare float64) (*metasrvp
 	if len(keys) == 0 {
 		return nil, errors.New("it is empty")
 	}
-	return r.divide(keys, minShare, "rows")
+	return r.divide(keys, minShare, "data")
 }
 
 // doubled returns the hash rule after a split. For other regions it serves to check types.
@@ -114,11 +137,16 @@ func (r Region) divide(keys []key, minShare float64, what string) (at *metasrvpb
 	if smaller > 0 && float64(smaller) >= minShare*float64(len(keys)) {
 		return at, nil
 	}
-	// The key itself stays out of the message: readers of decisions may have no right to the rows.
-	if n := longestRun(keys); 2*n > len(keys) {
-		return nil, fmt.Errorf("one value of (%s) has %d %% of its %s, and a split can't divide a key", strings.Join(r.Columns, ", "), 100*n/len(keys), what)
+	top, n := longestRun(keys)
+	share := fmt.Sprintf("one value of (%s), %s, has %d %% of its %s", strings.Join(r.Columns, ", "), top, 100*n/len(keys), what)
+	kept := fmt.Sprintf("one half would keep %d %% of its %s", 100-100*smaller/len(keys), what)
+	switch {
+	case 2*n > len(keys):
+		return nil, fmt.Errorf("%s, and %w", share, ErrDominantKey)
+	case float64(n) >= MinShare*float64(len(keys)): // such as two large keys with similar hashes
+		return nil, fmt.Errorf("%s: %s, and %w", kept, share, ErrDominantKey)
 	}
-	return nil, fmt.Errorf("one half would keep %d %% of its %s", 100-100*smaller/len(keys), what)
+	return nil, errors.New(kept)
 }
 
 // median returns the valid bound that divides sorted keys best, and the size of the smaller half.
@@ -151,14 +179,18 @@ func (r Region) smallerHashHalf(keys []key) (int, error) {
 	return min(upper, len(keys)-upper), nil
 }
 
-func longestRun(sorted []key) (longest int) {
+// longestRun returns the most frequent key, and its count.
+func longestRun(sorted []key) (top key, longest int) {
 	for first, i := 0, 0; i < len(sorted); i++ {
 		if compare(sorted[first], sorted[i]) != 0 {
 			first = i
 		}
-		longest = max(longest, i-first+1)
+		if i-first >= longest {
+			top = sorted[i]
+			longest = i - first + 1
+		}
 	}
-	return longest
+	return top, longest
 }
 
 // rises reports whether the last third of the keys lies above the first third, except for a few.

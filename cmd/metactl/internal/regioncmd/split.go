@@ -28,7 +28,7 @@ If the table has a hash rule, all its regions are split. A table without a rule 
 			req.Procedure = &metasrvpb.StartProcedureRequest_SplitRegion{SplitRegion: &metasrvpb.SplitRegion{RegionId: region, At: at}}
 		})
 	cmd.Flags().Var(&at, "at",
-		"`VALUES` first key of the upper half, with commas between its columns; default: the key that divides the load, or else the rows")
+		"`VALUES` first key of the upper half, with commas between its columns; default: the key that divides the load, or else the bytes")
 	cmd.Example = "  metactl region split 1024/0 --wait\n  metactl region split 1024/0 --at eu,2026-07-01"
 	return cmd
 }
