@@ -1201,7 +1201,7 @@ type SplitRegion struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	RegionId uint64                 `protobuf:"varint,1,opt,name=region_id,json=regionId,proto3" json:"region_id,omitempty"`
 	// The first key of the upper half, with one value for each partition column. A string is converted
-	// to the type of its column. Empty: the key that divides the load, or else the rows.
+	// to the type of its column. Empty: the key that divides the load, or else the bytes.
 	//
 	// A table without a rule gets a range rule, on as many columns of its primary key as there are
 	// values. Without a primary key, the rule is on the time index.
