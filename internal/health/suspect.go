@@ -12,7 +12,7 @@ import (
 var kindOfCause = map[nodehealth.Cause]string{
 	nodehealth.StorageFails: "storage_fails", nodehealth.StorageHangs: "storage_hangs", nodehealth.StorageSlow: "storage_slow",
 	nodehealth.CrashLoop: "node_crash_loop", nodehealth.Unreachable: "node_unreachable", nodehealth.CutOff: "node_cut_off",
-	nodehealth.StoreUnreachable: "store_unreachable",
+	nodehealth.StoreUnreachable: "store_unreachable", nodehealth.AbandonedQuery: "blocking_query", nodehealth.SlowQuery: "blocking_query",
 }
 
 // CannotServe describes a datanode or a replica that can't serve although heartbeats arrive. others
@@ -80,7 +80,7 @@ func QueryBlocksWrites(n uint64, f nodehealth.Finding, leads bool) Problem {
 	if n > 1 {
 		text += ". Also affected: " + plural.Count(n-1, "more replica")
 	}
-	p := rowOf("blocking_query").problem("%s", text).
+	p := rowOf(kindOfCause[f.Cause]).problem("%s", text).
 		Since(f.Since).
 		suchAs(regionSubject(f.Region), nodeSubject(f.Node)).
 		severityIf(leads, severityDegraded)

@@ -156,7 +156,7 @@ func (v *Verdict) carryOver(previous Verdict, now time.Time) {
 		}
 		if now.Sub(f.lastSeen) < wait {
 			v.symptoms[party] = f
-		} else if f.Suspect && f.Cause != Flapping { // that finding includes its probation
+		} else if f.Suspect && f.Cause != Flapping && !f.IsQuery() { // a flap includes its probation, and a query is no fault
 			length := min(max(minProbation, 2*lastProbation), maxProbation)
 			v.probations[party] = probation{now.Add(length), length}
 		}
