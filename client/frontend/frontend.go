@@ -190,14 +190,20 @@ func (f *Frontend) do(ctx context.Context, table metasrv.TableName, find func(*c
 		sent := false
 		err = f.sendToLeader(ctx, cancel, route, region, func(ctx context.Context, to *metasrvpb.Peer, r *datanode.Route) error {
 			r.SchemaVersion = schema.Version(route.Schema)
-			return request.Attempt(region.ID, region.Leader, func() error {
+			var slowQueryErr error
+			err := request.Attempt(region.ID, region.Leader, func() error {
 				err := send(ctx, to, r, route.Schema)
 				if notSent, ok := errors.AsType[notSentError](err); ok {
 					return notSent.Unwrap()
 				}
 				sent = true
+				if transfer.MeterOf(ctx).Working() && deadline.Reached(ctx) { // the region works
+					slowQueryErr = err
+					return nil
+				}
 				return err
 			})
+			return cmp.Or(err, slowQueryErr)
 		})
 		if throttled, ok := client.AsThrottled(err); ok {
 			if !mayBeStored {

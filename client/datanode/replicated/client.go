@@ -1,9 +1,11 @@
 package replicated
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"time"
 
 	"google.golang.org/grpc"
@@ -17,6 +19,7 @@ import (
 	"github.com/metasrv/metasrv/client/datanode/internal/callstream"
 	"github.com/metasrv/metasrv/client/datanode/internal/writeids"
 	"github.com/metasrv/metasrv/client/frontend"
+	"github.com/metasrv/metasrv/client/internal/deadline"
 	"github.com/metasrv/metasrv/client/internal/transfer"
 	"github.com/metasrv/metasrv/client/tablebackup"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
@@ -142,16 +145,19 @@ const followerTimeout = time.Second
 //
 // It prefers the followers in the client's zone: see NewClient and frontend.Frontend.TryFollower.
 func (c *Client) ReadFromFollower(ctx context.Context, table, key string, query []byte) (value []byte, err error) {
-	ctx, cancel := transfer.WithDefaultTimeout(ctx, retryTime)
+	limited, cancel := transfer.WithDefaultTimeout(ctx, retryTime)
 	defer cancel()
 	began := time.Now()
-	attempt, cancelAttempt := transfer.Attempt(ctx, followerTimeout)
+	attempt, cancelAttempt := transfer.Attempt(limited, followerTimeout)
 	send := c.sender(c.readThrottle, fixed(query), reader(&c.metrics.followerReads, key, true, &value))
 	err = c.frontend.TryFollower(attempt, c.tableName(table), frontend.Key(key), send)
 	cancelAttempt()
 	c.metrics.followerReads.observe(began, err)
 	if err == nil || errors.Is(err, ErrRefused) || errors.Is(err, client.ErrThrottled) {
 		return value, err
+	}
+	if transfer.MeterOf(attempt).Working() && deadline.Reached(limited) { // the leader would be as slow
+		return nil, fmt.Errorf("%w: %w", cmp.Or(ctx.Err(), context.DeadlineExceeded), err)
 	}
 	return c.Read(ctx, table, key, query)
 }

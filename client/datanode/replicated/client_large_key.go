@@ -9,44 +9,63 @@ import (
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
-// heldBackBytes is how much of a large key a scan reads before it returns the first row. Until
-// then, it can start the key again.
-const heldBackBytes = 64 << 20
+const (
+	// heldBackBytes is how much of a large key a scan reads before it returns the first row. Until
+	// then, it can start the key again.
+	heldBackBytes = 64 << 20
+	// maxKeyAttempts limits these starts, for a key that keeps changing.
+	maxKeyAttempts = 3
+)
 
 // yieldLargeKey returns all rows of a key that needs several pages.
 func (s *tableScan) yieldLargeKey(ctx context.Context, region metasrv.RegionID, key string) error {
+	for attempt := 1; ; attempt++ {
+		yielded, err := s.yieldPagesOfKey(ctx, region, key)
+		if yielded || !errors.Is(err, ErrKeyChanged) || attempt == maxKeyAttempts {
+			return err
+		}
+		// One page needs no cursor. It is refused if the key is too large for that.
+		page, err := s.fetchOfKey(ctx, region, key, nil)
+		if !errors.Is(err, ErrRefused) {
+			s.yieldAll(rowsOf(page.GetRows()))
+			return err
+		}
+	}
+}
+
+func (s *tableScan) yieldPagesOfKey(ctx context.Context, region metasrv.RegionID, key string) (yielded bool, err error) {
 	var rows []Row
 	var size int
-	for position := (&datanodepb.KeyPosition{}); position != nil; {
-		page, err := s.fetchWithinKey(ctx, region, key, position)
-		if errors.Is(err, ErrKeyChanged) && size < heldBackBytes {
-			position = &datanodepb.KeyPosition{}
-			rows = nil
-			size = 0
-			continue
-		}
+	for position := (&datanodepb.KeyPosition{}); position != nil && !s.stopped; {
+		page, err := s.fetchOfKey(ctx, region, key, position)
 		if err != nil {
-			return err
+			return yielded, err
+		}
+		if page.GetSkippedRows() != position.GetRows() {
+			return yielded, ErrKeyChanged.With("a datanode of an earlier release can't go on within key %.100q; scan again from that key", key)
 		}
 		position = page.GetNext()
 		rows = append(rows, rowsOf(page.GetRows())...)
 		size += sizeOfRows(page.GetRows())
-		if size < heldBackBytes && position != nil {
-			continue
+		if size >= heldBackBytes || position == nil {
+			s.yieldAll(rows)
+			yielded = true
+			rows = nil
 		}
-		for _, row := range rows {
-			if s.stopped = !s.yield(row, nil); s.stopped {
-				return nil
-			}
-		}
-		rows = nil
 	}
-	return nil
+	return yielded, nil
 }
 
-// fetchWithinKey follows the key to another region after a split or merge.
-func (s *tableScan) fetchWithinKey(ctx context.Context, region metasrv.RegionID, key string, at *datanodepb.KeyPosition) (*datanodepb.ScanResponse, error) {
-	request := &datanodepb.ScanRequest{Start: []byte(key), WithinKey: at}
+func (s *tableScan) yieldAll(rows []Row) {
+	for i := 0; i < len(rows) && !s.stopped; i++ {
+		s.stopped = !s.yield(rows[i], nil)
+	}
+}
+
+// fetchOfKey returns the rows of a key at a position, or all of them for nil. It follows the key to
+// another region after a split or merge.
+func (s *tableScan) fetchOfKey(ctx context.Context, region metasrv.RegionID, key string, at *datanodepb.KeyPosition) (*datanodepb.ScanResponse, error) {
+	request := &datanodepb.ScanRequest{Start: []byte(key), End: []byte(key + "\x00"), WithinKey: at}
 	page, err := s.fetchPage(ctx, request, s.inRegion(region))
 	if !errors.Is(err, metasrv.ErrRegionNotFound) {
 		return page, err

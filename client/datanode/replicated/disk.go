@@ -179,7 +179,13 @@ func (b *diskBackend) query(read Read) ([]byte, error) {
 		return nil, errMachineReplaced
 	}
 	defer m.release()
+	ctx, cancel := withEnd(read.Context, m.ctx)
+	defer cancel()
+	read.Context = ctx
 	result, err := m.Query(read)
+	if m.ctx.Err() != nil {
+		return nil, errMachineReplaced
+	}
 	return bytes.Clone(result), err
 }
 

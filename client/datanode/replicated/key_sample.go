@@ -16,11 +16,14 @@ const (
 	maxSampledKeyBytes = 4000
 	// sampledRowOverhead estimates the bytes that a store needs beside a row's key and value.
 	sampledRowOverhead = 16
+	// These are the sizes of a write and a read capacity unit, as client.UnitCounter has them.
+	writeUnitBytes, readUnitBytes = 1 << 10, 4 << 10
 )
 
-// recordKey offers the key of a request to the sampler from which metasrv plans splits.
-func (s *service) recordKey(route *datanode.Route, key []byte) {
-	s.node.RecordKeys(metasrv.RegionID(route.GetRegionId()), 1, func(int, string) (partition.Value, bool) {
+// recordKey offers the key of a request to the sampler from which metasrv plans splits. units is
+// the request's load.
+func (s *service) recordKey(route *datanode.Route, key []byte, units int) {
+	s.node.RecordKeys(metasrv.RegionID(route.GetRegionId()), units, func(int, string) (partition.Value, bool) {
 		return partition.Bytes(key[:min(len(key), maxSampledKeyBytes)]), true
 	})
 }

@@ -59,7 +59,10 @@ func (f *faults) before(method string) error {
 
 func (c counters) Scan(start, end string, yield func(string, []byte) bool) error {
 	for _, key := range slices.Sorted(maps.Keys(c)) {
-		if start <= key && (end == "" || key < end) && !(yield(key, fmt.Append(nil, c[key])) && yieldFiller(key, c[key], yield)) {
+		if key < start || end != "" && key >= end {
+			continue
+		}
+		if !yield(key, fmt.Append(nil, c[key])) || !yieldFiller(key, c[key], yield) {
 			break
 		}
 	}

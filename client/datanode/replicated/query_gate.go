@@ -63,10 +63,10 @@ func (g *queryGate) unlock() {
 // isHeldBySlowQuery reports whether a change would have to wait for a slow query.
 func (g *queryGate) isHeldBySlowQuery() bool { return g.slots != nil && g.slow.Load() > 0 }
 
-// untilClosed returns a context that also ends with the state.
-func (g *queryGate) untilClosed(parent context.Context) (context.Context, context.CancelFunc) {
+// withEnd returns a context that also ends with another one.
+func withEnd(parent, other context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(parent)
-	stop := context.AfterFunc(g.closed, cancel)
+	stop := context.AfterFunc(other, cancel)
 	return ctx, func() {
 		stop()
 		cancel()
@@ -76,10 +76,10 @@ func (g *queryGate) untilClosed(parent context.Context) (context.Context, contex
 // run calls query for a request. It returns an error if the caller has gone or the state was closed
 // before the end. The query's own result doesn't count then, because it may have been interrupted.
 func (g *queryGate) run(caller context.Context, request *datanodepb.ReadRequest, query func(context.Context)) error {
-	if err := g.all.admit(g); err != nil {
+	if err := g.all.admit(g, request.GetKey()); err != nil {
 		return err
 	}
-	ctx, cancel := g.untilClosed(caller)
+	ctx, cancel := withEnd(caller, g.closed)
 	defer cancel()
 	if g.slots != nil {
 		if g.slots.Acquire(ctx, 1) != nil {
@@ -88,17 +88,34 @@ func (g *queryGate) run(caller context.Context, request *datanodepb.ReadRequest,
 		defer g.slots.Release(1)
 	}
 	q := &runningQuery{gate: g, request: request, began: time.Now(), caller: caller}
-	slow := time.AfterFunc(slowQueryTime, func() {
+	end := whenSlow(func() {
 		g.all.add(q)
 		if request.GetAwaitsSlowQuery() {
 			transfer.ReportWorking(caller)
 		}
 	})
 	query(ctx)
-	if !slow.Stop() {
+	if wasSlow := end(); wasSlow {
 		g.all.remove(q)
 	}
 	return g.interruption(caller)
+}
+
+// whenSlow calls f after slowQueryTime, unless end is called before. end waits for f, because gRPC
+// fails a call whose header and response are sent at the same time.
+func whenSlow(f func()) (end func() (wasSlow bool)) {
+	done := make(chan struct{})
+	timer := time.AfterFunc(slowQueryTime, func() {
+		defer close(done)
+		f()
+	})
+	return func() bool {
+		if timer.Stop() {
+			return false
+		}
+		<-done
+		return true
+	}
 }
 
 func (g *queryGate) interruption(caller context.Context) error {

@@ -24,11 +24,9 @@ const (
 	// A query is abandoned once it has had no caller for retryGap, which outlasts the pause between
 	// two attempts of a client.
 	retryGap = 750 * time.Millisecond
-	// maxAbandonedQueries bounds the goroutines of a program that ignores their contexts.
-	maxAbandonedQueries = 1024
+	// These bound the goroutines of a program that ignores their contexts. See admit.
+	maxAbandonedQueries, maxAbandonedOfAllKeys = 1024, 4096
 )
-
-var errTooManyAbandoned = metasrv.ErrNotReady.With("the datanode runs %d or more queries whose callers have gone", maxAbandonedQueries)
 
 // runningQuery is a call of Query.
 type runningQuery struct {
@@ -40,13 +38,12 @@ type runningQuery struct {
 	caller context.Context
 	// goneAt is when a report has first found caller done, or zero.
 	goneAt time.Time
-	ended  bool
 }
 
 // slowQueries has the slow queries of a datanode. The zero value is ready for use.
 type slowQueries struct {
-	// count is len(running). abandoned is from the last report.
-	count, abandoned atomic.Int64
+	// count is len(running).
+	count atomic.Int64
 
 	mu      sync.Mutex
 	running map[*runningQuery]struct{}
@@ -55,9 +52,6 @@ type slowQueries struct {
 func (s *slowQueries) add(q *runningQuery) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if q.ended {
-		return
-	}
 	if s.running == nil {
 		s.running = map[*runningQuery]struct{}{}
 	}
@@ -66,25 +60,37 @@ func (s *slowQueries) add(q *runningQuery) {
 	q.gate.slow.Add(1)
 }
 
-// remove may come before add.
 func (s *slowQueries) remove(q *runningQuery) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	q.ended = true
-	if _, ok := s.running[q]; ok {
-		delete(s.running, q)
-		s.count.Add(-1)
-		q.gate.slow.Add(-1)
-	}
+	delete(s.running, q)
+	s.count.Add(-1)
+	q.gate.slow.Add(-1)
 }
 
-// admit refuses a query while the node has too many abandoned ones. Regions without slow queries
-// go on.
-func (s *slowQueries) admit(g *queryGate) error {
-	if g.slow.Load() > 0 && s.abandoned.Load() >= maxAbandonedQueries {
-		return errTooManyAbandoned
+// admit refuses a query while the node runs too many whose callers have gone: first for the keys
+// that have one of them, and then for all regions with slow queries.
+func (s *slowQueries) admit(g *queryGate, key []byte) error {
+	if g.slow.Load() == 0 || s.count.Load() < maxAbandonedQueries {
+		return nil
 	}
-	return nil
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	abandoned := 0
+	limit := maxAbandonedOfAllKeys
+	for q := range s.running {
+		if q.caller.Err() == nil {
+			continue
+		}
+		abandoned++
+		if q.gate == g && bytes.Equal(q.request.GetKey(), key) {
+			limit = maxAbandonedQueries
+		}
+	}
+	if abandoned < limit {
+		return nil
+	}
+	return metasrv.ErrNotReady.With("the datanode runs %d queries whose callers have gone, and takes none for key %.60q", abandoned, key)
 }
 
 // noteRetry makes a request the caller of its earlier attempts. A client of release 0.4.0 cancels a
@@ -111,12 +117,10 @@ func (s *slowQueries) report() []*metasrvpb.StorageFault {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	worst := map[*queryGate]*metasrvpb.StorageFault{}
-	var abandoned int64
 	for q := range s.running {
 		kind := metasrvpb.StorageFault_KIND_SLOW_QUERY
 		if q.checkAbandoned() {
 			kind = metasrvpb.StorageFault_KIND_ABANDONED_QUERY
-			abandoned++
 		}
 		if !q.gate.isHeldBySlowQuery() || time.Since(q.began) < queryReportTime || !q.gate.hasUnapplied() {
 			continue
@@ -125,7 +129,6 @@ func (s *slowQueries) report() []*metasrvpb.StorageFault {
 			worst[q.gate] = fault
 		}
 	}
-	s.abandoned.Store(abandoned)
 	return slices.SortedFunc(maps.Values(worst), worstFirst)[:min(len(worst), maxReportedQueries)]
 }
 

@@ -5,14 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/frontend"
@@ -70,21 +71,28 @@ func (c *cluster) wantProblems(kinds ...string) {
 	}
 }
 
-// releasedClient returns a client that reads like release 0.4.0: it cancels a slow attempt.
-func (c *cluster) releasedClient() *Client {
+// clientWith returns a client that passes each unary request to change before it is sent.
+func (c *cluster) clientWith(change func(proto.Message)) *Client {
 	cfg := c.clientConfig(c.net.Host("10.0.0.201"))
 	intercept := func(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, o ...grpc.CallOption) error {
+		change(request.(proto.Message))
+		return call(ctx, method, request, reply, conn, o...)
+	}
+	db, err := NewClient(cfg, append(cfg.DialOptions, grpc.WithChainUnaryInterceptor(intercept))...)
+	c.must(err)
+	return db
+}
+
+// releasedClient returns a client that reads like release 0.4.0: it cancels a slow attempt.
+func (c *cluster) releasedClient() *Client {
+	return c.clientWith(func(request proto.Message) {
 		switch request := request.(type) {
 		case *datanodepb.ReadRequest:
 			request.AwaitsSlowQuery = false
 		case *datanodepb.ScanRequest:
 			request.AcceptsLargeKey = false
 		}
-		return call(ctx, method, request, reply, conn, o...)
-	}
-	db, err := NewClient(cfg, append(cfg.DialOptions, grpc.WithChainUnaryInterceptor(intercept))...)
-	c.must(err)
-	return db
+	})
 }
 
 func TestFollowerTakesOverFromAnAbandonedQuery(t *testing.T) {
@@ -98,8 +106,20 @@ func TestFollowerTakesOverFromAnAbandonedQuery(t *testing.T) {
 		c.awaitNotice(fmt.Sprintf(`on node %d wait behind a query for key "careless"`, stuck.id), "its caller has gone")
 		c.wantProblems()
 		awaitEnd()
-		time.Sleep(30 * time.Second) // the probation
+		time.Sleep(5 * time.Second) // the finding outlasts the query
 		c.wantOnEachNode("3")
+	})
+}
+
+func TestFollowerTakesOverFromEachOfManyAbandonedQueries(t *testing.T) {
+	suite.Simulation(t)
+	simulate(t, 1, func(t *testing.T, c *cluster) {
+		for n := 1; n <= 10; n++ {
+			awaitEnd := c.abandonQuery(c.Read)
+			c.wantWriteWithin(takeoverLimit, fmt.Sprint(n))
+			awaitEnd()
+			time.Sleep(10 * time.Second)
+		}
 	})
 }
 
@@ -196,7 +216,9 @@ func TestSlowQueryRunsOnce(t *testing.T) {
 		if _, err := c.Read(t.Context(), "t", "k", []byte("35s")); !errors.Is(err, context.DeadlineExceeded) || time.Since(began) != retryTime {
 			t.Errorf("a read without a deadline has ended after %s with %v", time.Since(began), err)
 		}
-		time.Sleep(6 * time.Second)
+		time.Sleep(2 * time.Second)
+		c.wantProblems() // the network is not at fault
+		time.Sleep(4 * time.Second)
 	})
 }
 
@@ -323,7 +345,7 @@ func TestAbandonedQueryLeavesRoomInTheLog(t *testing.T) {
 		}
 		c.awaitNotice("wait behind a query")
 		awaitEnd()
-		time.Sleep(30 * time.Second) // the probation
+		time.Sleep(5 * time.Second) // the finding outlasts the query
 		c.wantOnEachNode("200")
 	})
 }
@@ -348,34 +370,52 @@ func TestStopDoesNotWaitForAnAbandonedQuery(t *testing.T) {
 	t.Run("shared", func(t *testing.T) { simulateShared(t, 1, func(t *testing.T, c *sharedCluster) { test(t, c.cluster) }) })
 }
 
+func TestSplitAndStopDoNotWaitForAnAbandonedQuery(t *testing.T) {
+	simulateWith(t, onDisk, 1, func(t *testing.T, c *cluster) {
+		stuck, _ := c.rolesOfFirstRegion()
+		defer c.abandonQuery(c.Read)()
+		began := time.Now()
+		c.wantWriteWithin(takeoverLimit, "1")
+		c.await(c.Metasrv().SplitRegion(t.Context(), c.firstRegion("t")))
+		time.Sleep(3 * time.Second) // the source is dropped
+		stuck.stop()
+		if took := time.Since(began); took > longQuery-10*time.Second {
+			t.Errorf("the split and the stop have taken %s", took)
+		}
+	})
+}
+
 func TestAbandonedQueriesAreBounded(t *testing.T) {
+	suite.Simulation(t)
 	synctest.Test(t, func(t *testing.T) {
 		all := &slowQueries{}
 		stuck := &queryGate{all: all, closed: t.Context()}
-		free := &queryGate{all: all, closed: t.Context()}
 		gone, cancel := context.WithCancel(t.Context())
 		cancel()
-		var started atomic.Int64
 		var callers sync.WaitGroup
 		defer callers.Wait()
 		const perSecond = 500
-		for range 20 {
-			for range perSecond {
-				callers.Go(func() {
-					_ = stuck.run(gone, &datanodepb.ReadRequest{}, func(context.Context) {
-						started.Add(1)
-						time.Sleep(time.Hour)
-					})
-				})
+		abandon := func(limit int64, keyOf func(int) string) {
+			for i := range limit + 3*perSecond {
+				if i%perSecond == 0 {
+					time.Sleep(time.Second)
+				}
+				request := &datanodepb.ReadRequest{Key: []byte(keyOf(int(i)))}
+				callers.Go(func() { _ = stuck.run(gone, request, func(context.Context) { time.Sleep(time.Hour) }) })
 			}
 			time.Sleep(time.Second)
-			all.report()
+			if got := all.count.Load(); got > limit+perSecond {
+				t.Errorf("%d queries run, want about %d", got, limit)
+			}
 		}
-		if got := started.Load(); got > maxAbandonedQueries+2*perSecond {
-			t.Errorf("%d queries run", got)
+		wantAdmitted := func(g *queryGate) {
+			if err := g.run(t.Context(), &datanodepb.ReadRequest{Key: []byte("other")}, func(context.Context) {}); err != nil {
+				t.Error(err)
+			}
 		}
-		if err := free.run(t.Context(), &datanodepb.ReadRequest{}, func(context.Context) {}); err != nil {
-			t.Errorf("another region has got %v", err)
-		}
+		abandon(maxAbandonedQueries, func(int) string { return "careless" })
+		wantAdmitted(stuck)
+		abandon(maxAbandonedOfAllKeys, strconv.Itoa)
+		wantAdmitted(&queryGate{all: all, closed: t.Context()})
 	})
 }

@@ -35,8 +35,8 @@ func (s *service) readAsLeader(ctx context.Context, request *datanodepb.ReadRequ
 	if err != nil {
 		return nil, err
 	}
-	s.recordKey(request.GetRoute(), request.GetKey())
 	value, err := r.query(ctx, end, request)
+	s.recordKey(request.GetRoute(), request.GetKey(), 1+len(value)/readUnitBytes)
 	return value, cmp.Or(r.confirmOutcomes(ctx), err)
 }
 
@@ -64,9 +64,13 @@ func (s *service) readAsFollower(ctx context.Context, request *datanodepb.ReadRe
 // checkNoSlowQuery returns an error while the state can't change because of a slow query.
 func (r *replica) checkNoSlowQuery() error {
 	if r.queries.isHeldBySlowQuery() {
-		return metasrv.ErrNotReady.With("the replica of region %s waits for a slow query", r.info.Region)
+		return errSlowQuery(r.info.Region)
 	}
 	return nil
+}
+
+func errSlowQuery(region metasrv.RegionID) error {
+	return metasrv.ErrNotReady.With("the replica of region %s waits for a slow query", region)
 }
 
 // checkReadable returns nil if the state has the entry end, and the schema of route.

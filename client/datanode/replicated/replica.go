@@ -249,7 +249,12 @@ func (r *replica) CheckFiles() error { return datanode.CheckFileExists(r.path(sn
 
 // Drop implements datanode.Replica. storage.dropOrphans deletes the data once the folder is gone,
 // so that a crash leaves no half replica.
-func (r *replica) Drop() error { return r.Close() }
+func (r *replica) Drop() error {
+	if r.queries.slow.Load() > 0 { // metasrv repeats the instruction, and other ones get the worker
+		return errSlowQuery(r.info.Region)
+	}
+	return r.Close()
+}
 
 // Close waits for all calls of the state machine, and closes it.
 func (r *replica) Close() error {

@@ -18,6 +18,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/frontend"
+	"github.com/metasrv/metasrv/internal/devtools/seed/property"
 	"github.com/metasrv/metasrv/internal/devtools/suite"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
@@ -130,7 +131,7 @@ func TestRefusalKeepsItsCode(t *testing.T) {
 }
 
 func TestNoMessagePassesForACode(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		text := rapid.StringOf(rapid.SampledFrom([]rune("a" + codeMark)))
 		message := text.Draw(t, "message")
 		refusal := WithCode(text.Draw(t, "code"), errors.New(message))

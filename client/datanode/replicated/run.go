@@ -79,7 +79,7 @@ func runDatanode(ctx context.Context, cfg Config, p program) (err error) {
 		err = s.serve(cfg, s.register, func(work *sync.WaitGroup) error {
 			s.storage.maintain(s.stopped, work)
 			work.Go(s.refreshCopies)
-			return s.node.Run(running)
+			return s.awaitUnlessStuck(saving, func() error { return s.node.Run(running) })
 		})
 	}
 	s.groups.Close()

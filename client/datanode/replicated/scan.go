@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/metasrv/metasrv/client/internal/transfer"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
@@ -30,10 +31,12 @@ func (s *service) scan(ctx context.Context, request *datanodepb.ScanRequest) (*d
 
 // scanPage returns the page that request asks for, and the bytes that were read for it.
 func (p *process) scanPage(ctx context.Context, state scannedState, request *datanodepb.ScanRequest) (*datanodepb.ScanResponse, int, error) {
-	if request.GetWithinKey() != nil {
-		return p.cursors.page(ctx, state, request)
+	if request.GetWithinKey() == nil {
+		return scanKeys(request, state.scan)
 	}
-	return scanKeys(request, state.scan)
+	end := whenSlow(func() { transfer.ReportWorking(ctx) }) // a retry would search the position again
+	defer end()
+	return p.cursors.page(ctx, state, request)
 }
 
 // scanKeys returns a page of whole keys, and the bytes that it has read.

@@ -20,13 +20,14 @@ import (
 const (
 	// A node keeps up to maxCursors, each for cursorIdleTime after its last page.
 	maxCursors, cursorIdleTime = 16, 5 * time.Minute
-	// maxCopyBytes limits the pages that the cursors of a node copy ahead from StateMachines.
-	maxCopyBytes = 128 << 20
+	// maxCopyBytes limits the pages that the cursors of a node copy ahead from StateMachines. A
+	// cursor that has been idle for copyIdleTime gives its pages up for a new one.
+	maxCopyBytes, copyIdleTime = 128 << 20, 10 * time.Second
 )
 
 // ErrKeyChanged ends a Client.Scan within a key of more than 64 MiB. The rows of that key that Scan
-// has returned have changed, and its datanode no longer has their earlier state, as after a
-// failover. Discard these rows, and scan again from that key.
+// has read have changed, and its datanode no longer has their earlier state, as after a failover.
+// Discard the rows of that key, and scan again from it.
 var ErrKeyChanged = &metasrv.Error{Kind: metasrv.KindFailedPrecondition, Reason: "KEY_CHANGED"}
 
 // scannedState is the state of a region, as a scan needs it.
@@ -62,9 +63,12 @@ type keyCursor struct {
 	// position is the start of the next page. stopExpiry keeps an idle cursor from being closed.
 	position   *datanodepb.KeyPosition
 	stopExpiry func()
+	idleSince  time.Time
+	// readBytes counts the rows that were read for the current request, including skipped ones.
+	readBytes int
 }
 
-// page returns the rows at request.within_key, and their size.
+// page returns the rows at request.within_key, and the bytes that it has read.
 func (k *keyCursors) page(ctx context.Context, state scannedState, request *datanodepb.ScanRequest) (*datanodepb.ScanResponse, int, error) {
 	var page *datanodepb.ScanResponse
 	var err error
@@ -76,12 +80,17 @@ func (k *keyCursors) page(ctx context.Context, state scannedState, request *data
 		c = k.open(ctx, state, request)
 		page, err, _ = c.next()
 	}
+	if page != nil {
+		page.SkippedRows = request.GetWithinKey().GetRows()
+	}
+	readBytes := c.readBytes
+	c.readBytes = 0
 	if c.position = page.GetNext(); c.position == nil {
 		c.stop()
 	} else {
 		k.keep(c)
 	}
-	return page, sizeOfRows(page.GetRows()), err
+	return page, readBytes, err
 }
 
 func (c *keyCursor) isAt(request *datanodepb.ScanRequest) bool {
@@ -91,7 +100,13 @@ func (c *keyCursor) isAt(request *datanodepb.ScanRequest) bool {
 
 func (k *keyCursors) open(ctx context.Context, state scannedState, request *datanodepb.ScanRequest) *keyCursor {
 	c := &keyCursor{region: request.GetRoute().GetRegionId(), key: string(request.GetStart()), closed: state.closed}
-	pages := readKey(ctx, state.scan, c.key, request.GetWithinKey())
+	scan := func(start, end string, yield func(string, []byte) bool) error {
+		return state.scan(start, end, func(key string, value []byte) bool {
+			c.readBytes += len(key) + len(value) + rowOverhead
+			return yield(key, value)
+		})
+	}
+	pages := readKey(ctx, scan, c.key, request.GetWithinKey())
 	if !state.scansSnapshot {
 		pages = k.copyAhead(pages)
 	}
@@ -114,16 +129,32 @@ func (k *keyCursors) copyAhead(pages keyPages) keyPages {
 			copied = append(copied, page)
 			pageBytes := int64(sizeOfRows(page.GetRows()))
 			size += pageBytes
-			if k.copiedBytes.Add(pageBytes) >= maxCopyBytes {
+			k.copiedBytes.Add(pageBytes)
+			if !k.makeRoom() {
 				break
 			}
 		}
-		for _, page := range copied {
+		for i, page := range copied {
+			pageBytes := int64(sizeOfRows(page.GetRows()))
+			copied[i] = nil
+			size -= pageBytes
+			k.copiedBytes.Add(-pageBytes)
 			if !yield(page, nil) {
 				return
 			}
 		}
 	}
+}
+
+// makeRoom reports whether a further page may be copied. It closes cursors whose callers seem to
+// have gone.
+func (k *keyCursors) makeRoom() bool {
+	for k.copiedBytes.Load() >= maxCopyBytes {
+		if !k.closeFirst(func(c *keyCursor) bool { return time.Since(c.idleSince) >= copyIdleTime }) {
+			return false
+		}
+	}
+	return true
 }
 
 // take removes and returns the first idle cursor that matches, or nil.
@@ -140,17 +171,20 @@ func (k *keyCursors) take(matches func(*keyCursor) bool) *keyCursor {
 	return c
 }
 
-// closeFirst closes the first idle cursor that matches.
-func (k *keyCursors) closeFirst(matches func(*keyCursor) bool) {
-	if c := k.take(matches); c != nil {
+// closeFirst closes the first idle cursor that matches, and reports whether there was one.
+func (k *keyCursors) closeFirst(matches func(*keyCursor) bool) bool {
+	c := k.take(matches)
+	if c != nil {
 		c.stop()
 	}
+	return c != nil
 }
 
 // keep makes a cursor idle, and gives its position an id.
 func (k *keyCursors) keep(c *keyCursor) {
 	position := c.position
 	position.CursorId = rand.Uint64() | 1
+	c.idleSince = time.Now()
 	expiry, cancel := context.WithTimeout(c.closed, cursorIdleTime)
 	k.mu.Lock()
 	k.idle = append(k.idle, c)

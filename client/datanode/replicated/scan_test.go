@@ -5,10 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/internal/devtools/suite"
@@ -19,13 +22,17 @@ import (
 // pages.
 const wideKey, wideRows, fillerBytes = "m-wide", 80, 1 << 20
 
+// mediumKey takes several pages, but would fit into one.
+const mediumKey, mediumRows = "m-medium", 10
+
 // yieldFiller yields the further rows of a key. They begin with their number and the key's count.
 func yieldFiller(key string, count int, yield func(string, []byte) bool) bool {
-	if key != wideKey {
+	rows := map[string]int{wideKey: wideRows, mediumKey: mediumRows}[key]
+	if rows == 0 {
 		return true
 	}
 	value := make([]byte, fillerBytes)
-	for i := range wideRows {
+	for i := range rows {
 		copy(value, fillerLabel(i, count))
 		if !yield(key, value) {
 			return false
@@ -112,6 +119,43 @@ func TestScanMixesNoStatesOfALargeKey(t *testing.T) {
 			t.Errorf("got %v, want ErrKeyChanged", err)
 		}
 	})
+}
+
+func TestScanReadsAMediumKeyWithoutItsCursor(t *testing.T) {
+	t.Parallel()
+	for name, disturb := range map[string]func(*cluster, *datanodepb.ScanRequest){
+		"from a released datanode": func(_ *cluster, request *datanodepb.ScanRequest) { request.WithinKey = nil },
+		"while it keeps changing": func(c *cluster, request *datanodepb.ScanRequest) {
+			request.WithinKey.CursorId = 0
+			c.must(c.writeKey(mediumKey))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, 1, func(t *testing.T, c *cluster) {
+				c.must(errors.Join(c.writeKey(mediumKey), c.writeKey("z")))
+				db := c.clientWith(func(request proto.Message) {
+					if scan, ok := request.(*datanodepb.ScanRequest); ok && scan.GetWithinKey().GetRows() > 0 {
+						disturb(c, scan)
+					}
+				})
+				defer db.Close()
+				var rows []Row
+				for row, err := range db.Scan(t.Context(), "t", "", "z") {
+					c.must(err)
+					rows = append(rows, row)
+				}
+				if len(rows) != 1+mediumRows {
+					t.Fatalf("got %d rows, want %d", len(rows), 1+mediumRows)
+				}
+				count, _ := strconv.Atoi(string(rows[0].Value))
+				for i, row := range rows[1:] {
+					if !bytes.HasPrefix(row.Value, []byte(fillerLabel(i, count))) {
+						t.Errorf("got %.20q, want %s", row.Value, fillerLabel(i, count))
+					}
+				}
+			})
+		})
+	}
 }
 
 func TestReleasedClientLearnsTheLimitOfAPage(t *testing.T) {

@@ -72,7 +72,7 @@ func (s *service) enqueue(w *queuedWrite) error {
 	if err != nil {
 		return err
 	}
-	s.recordKey(w.GetRoute(), w.GetKey())
+	s.recordKey(w.GetRoute(), w.GetKey(), 1+len(w.GetValue())/writeUnitBytes)
 	w.size = sharedlog.EntrySize(&datanodepb.Entry{Key: w.GetKey(), Value: w.GetValue(), WriteId: w.GetWriteId()})
 	if s.writeBytes.Load() >= maxNodeWriteBytes && !r.queue.isEmpty() { // so stalled regions block no others
 		return errTooManyWrites

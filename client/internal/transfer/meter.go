@@ -84,6 +84,9 @@ func (m *Meter) awaitResponse() {
 // Responded reports whether the response of the last unary call has begun to arrive.
 func (m *Meter) Responded() bool { return m.responded.Load() }
 
+// Working reports whether the server of the last unary call has called ReportWorking. m may be nil.
+func (m *Meter) Working() bool { return m != nil && m.working.Load() }
+
 // Leave ends the current call.
 func (m *Meter) Leave() { m.begin(nil, 0) }
 

@@ -84,7 +84,7 @@ func (w *Watchdog) check() (expired bool) {
 	if w.replicates {
 		left += time.Duration(w.arrivedBytes()) * time.Second / minReplicationRate
 	}
-	if w.working.Load() {
+	if w.Working() {
 		left = max(left, time.Until(w.workDeadline))
 	}
 	if left > 0 {

@@ -884,8 +884,8 @@ func (x *ScanRequest) GetWithinKey() *KeyPosition {
 // KeyPosition is a place among the rows of one key. The empty message is the first row.
 type KeyPosition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The number of earlier rows, and a SHA-256 chain of their values. A datanode refuses the request
-	// with KEY_CHANGED if the key now begins with other rows.
+	// The number of earlier rows, and the SHA-256 of their values, each after its length as a varint.
+	// A datanode refuses the request with KEY_CHANGED if the key now begins with other rows.
 	Rows   uint64 `protobuf:"varint,1,opt,name=rows,proto3" json:"rows,omitempty"`
 	Digest []byte `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
 	// Names the snapshot from which the datanode has read them. It may have closed that snapshot.
@@ -953,7 +953,9 @@ type ScanResponse struct {
 	// The next key, if its rows don't fit into a page. Read them with within_key.
 	LargeKey []byte `protobuf:"bytes,3,opt,name=large_key,json=largeKey,proto3,oneof" json:"large_key,omitempty"`
 	// For within_key: where the next page begins. Absent after the key's last row.
-	Next          *KeyPosition `protobuf:"bytes,4,opt,name=next,proto3" json:"next,omitempty"`
+	Next *KeyPosition `protobuf:"bytes,4,opt,name=next,proto3" json:"next,omitempty"`
+	// For within_key: its rows. A datanode that doesn't know that field begins with the first row.
+	SkippedRows   uint64 `protobuf:"varint,5,opt,name=skipped_rows,json=skippedRows,proto3" json:"skipped_rows,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1014,6 +1016,13 @@ func (x *ScanResponse) GetNext() *KeyPosition {
 		return x.Next
 	}
 	return nil
+}
+
+func (x *ScanResponse) GetSkippedRows() uint64 {
+	if x != nil {
+		return x.SkippedRows
+	}
+	return 0
 }
 
 type Row struct {
@@ -1252,12 +1261,13 @@ const file_metasrv_datanode_v1_datanode_proto_rawDesc = "" +
 	"\vKeyPosition\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\x04R\x04rows\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\x12\x1b\n" +
-	"\tcursor_id\x18\x03 \x01(\x06R\bcursorId\"\xb6\x01\n" +
+	"\tcursor_id\x18\x03 \x01(\x06R\bcursorId\"\xd9\x01\n" +
 	"\fScanResponse\x12,\n" +
 	"\x04rows\x18\x01 \x03(\v2\x18.metasrv.datanode.v1.RowR\x04rows\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12 \n" +
 	"\tlarge_key\x18\x03 \x01(\fH\x00R\blargeKey\x88\x01\x01\x124\n" +
-	"\x04next\x18\x04 \x01(\v2 .metasrv.datanode.v1.KeyPositionR\x04nextB\f\n" +
+	"\x04next\x18\x04 \x01(\v2 .metasrv.datanode.v1.KeyPositionR\x04next\x12!\n" +
+	"\fskipped_rows\x18\x05 \x01(\x04R\vskippedRowsB\f\n" +
 	"\n" +
 	"_large_key\"-\n" +
 	"\x03Row\x12\x10\n" +
