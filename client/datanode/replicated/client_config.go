@@ -27,7 +27,7 @@ type ClientConfig struct {
 	StreamWrites bool
 	// Zone is for Client.ReadFromFollower. The default is the label "zone" in METASRV_NODE_LABELS.
 	Zone string
-	// Metrics gets the Prometheus metrics of the client. Several clients may share it. It may be nil.
+	// Metrics gets the Prometheus metrics of the client. Clients may share it. It may be nil.
 	Metrics prometheus.Registerer
 	// Logger gets the reloads of certificates. The default is slog.Default.
 	Logger *slog.Logger

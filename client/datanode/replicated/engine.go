@@ -16,8 +16,8 @@ import (
 // request. Wrap it around I/O errors in Apply and Query. The replica then stops and is rebuilt, and
 // the client retries on another one.
 //
-// For a full disk, wrap syscall.ENOSPC instead, also if your library has an error of its own for
-// that. After such an error of Apply, Load or Sync, the datanode waits for space and keeps its rows.
+// For a full disk, wrap syscall.ENOSPC, also if your library has an error of its own for that.
+// After such an error of Apply, Load or Sync, the datanode keeps its rows, and waits for space.
 var ErrEngineFailed = errors.New("the storage engine has failed")
 
 // ErrEngineDamaged says that the files of an engine are too damaged to open it. Wrap it around such
@@ -42,9 +42,9 @@ type Engine interface {
 	// because the kit keeps the log until then. After an ENOSPC, it is called again, and must then
 	// write all that it has missed. Any other error ends RunEngine.
 	//
-	// Sync runs beside the calls of machines, including Close. It owes nothing to a machine that is
-	// closed before it returns, and must not fail because of one: the kit keeps that machine's log.
-	// For a machine that is open again, it covers all that Applied has reported.
+	// Sync runs beside the calls of machines, including Close. It may skip the rows of a machine
+	// that is closed before it returns, and must not fail because of one: the kit keeps that
+	// machine's log. It still covers each Drop, and all that an open machine's Applied reports.
 	Sync() error
 	// Drop deletes the data of a machine that is not open, if there is any. The kit deletes its
 	// Dir.
@@ -180,8 +180,8 @@ type Row struct {
 // verify. There it runs like Query.
 type Scanner interface {
 	// Scan calls yield for the rows with start <= key < end, in the bytewise order of their keys,
-	// until it returns false. An empty end is no limit. yield doesn't keep value. A key with several
-	// rows gets one call for each, in an order that depends only on the state.
+	// until it returns false. An empty end is no limit. yield doesn't keep value. A key with
+	// several rows gets one call for each, in an order that depends only on the state.
 	Scan(start, end string, yield func(key string, value []byte) bool) error
 }
 

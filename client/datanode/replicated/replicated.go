@@ -67,8 +67,8 @@ type SnapshotPreparer interface {
 var ErrRefused = &metasrv.Error{Kind: metasrv.KindFailedPrecondition, Reason: "REFUSED"}
 
 // ErrResultLost is the error of Client.Write for a write that was executed once, but whose result
-// can't be returned. Either it has more than 64 MiB, or the datanode of an Engine has crashed before
-// its response. Read the key to learn the outcome.
+// can't be returned. Either it has more than 64 MiB, or the datanode of an Engine has crashed
+// before its response. Read the key to learn the outcome.
 var ErrResultLost = &metasrv.Error{Kind: metasrv.KindFailedPrecondition, Reason: "RESULT_LOST"}
 
 const (

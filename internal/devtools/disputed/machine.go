@@ -107,7 +107,7 @@ func (m *Machine) Query(key string, query []byte) ([]byte, error) {
 	return []byte(m.rows[key]), nil
 }
 
-// sleepIfAsked executes the query "sleep DURATION". It ignores the caller, and keeps writes waiting.
+// sleepIfAsked executes the query "sleep DURATION". It ignores the caller, and delays writes.
 func sleepIfAsked(query []byte) {
 	if text, ok := strings.CutPrefix(string(query), "sleep "); ok {
 		delay, _ := time.ParseDuration(text)

@@ -3,7 +3,7 @@ package main
 // outcomeChecks are the rules by which a write of the kit has one outcome under all releases.
 var outcomeChecks = []safetyCheck{
 	outcomeCheck("a refused write is skipped", "progress.go", "TestRefusedWriteStaysWithoutEffect",
-		", Refusal: f.recordedRefusal(seq)}", "}"),
+		" Refusal: f.recordedRefusal(seq),", ""),
 	outcomeCheck("the refusal of an applied write blocks a replica", "checker.go", "TestStricterReleaseAfterACrashWaitsForTheOldOne",
 		"case f.build == nil, seq <= f.acceptThrough,", "case true, seq <= f.acceptThrough,"),
 	outcomeCheck("a build refuses no unrecorded write of another build", "checker.go", "TestPowerFailureLosesNoAcknowledgedWrite",
