@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	largeKey = "one value of (host), 7, has 90 % of its data"
-	hotKey   = "one value of (host), 7, has 90 % of its load"
+	largeKey = "the host 7 has 90 % of its data"
+	hotKey   = "the host 7 has 90 % of its load"
 )
 
 // mostlySeven returns 7 for nine of ten keys.

@@ -165,8 +165,8 @@ func TestNewLoadCausesASplit(t *testing.T) {
 
 func TestSplitThatCannotHelp(t *testing.T) {
 	for reason, key := range map[string]func(int) int{
-		"one value of (host), 7, has 100 % of its load": func(int) int { return 7 },
-		"its key (host) only rises":                     func(n int) int { return n },
+		"the host 7 has 100 % of its load": func(int) int { return 7 },
+		"its key (host) only rises":        func(n int) int { return n },
 	} {
 		simulateSplits(t, 1, func(w *splitWorld) {
 			w.requestedKey = key

@@ -45,6 +45,14 @@ type Region struct {
 	Modulus uint32
 }
 
+// keyName returns the column of the key, or its columns as a tuple.
+func (r Region) keyName() string {
+	if len(r.Columns) == 1 {
+		return r.Columns[0]
+	}
+	return "(" + strings.Join(r.Columns, ", ") + ")"
+}
+
 type key []partition.Value
 
 // String returns k for operators. Printable bytes appear as text, and a long key is cut.
@@ -138,7 +146,7 @@ func (r Region) divide(keys []key, minShare float64, what string) (at *metasrvpb
 		return at, nil
 	}
 	top, n := longestRun(keys)
-	share := fmt.Sprintf("one value of (%s), %s, has %d %% of its %s", strings.Join(r.Columns, ", "), top, 100*n/len(keys), what)
+	share := fmt.Sprintf("the %s %s has %d %% of its %s", r.keyName(), top, 100*n/len(keys), what)
 	kept := fmt.Sprintf("one half would keep %d %% of its %s", 100-100*smaller/len(keys), what)
 	switch {
 	case 2*n > len(keys):

@@ -32,7 +32,7 @@ func TestChoice(t *testing.T) {
 		"even":          {key: func(n int) key { return number(n * 37 % 100) }, rows: 100, byLoad: "at 50", byRows: "at 50"},
 		"two keys":      {key: func(n int) key { return number(n % 2) }, rows: 100, byLoad: "at 1", byRows: "at 1"},
 		"hot key":       {key: mostly(number(25)), rows: 100, byLoad: "has 90 % of its load", byRows: "at 30"},
-		"one key":       {key: func(int) key { return number(1) }, rows: 100, byLoad: "100 % of its load", byRows: "(k), 1, has 100 % of its data"},
+		"one key":       {key: func(int) key { return number(1) }, rows: 100, byLoad: "100 % of its load", byRows: "the k 1 has 100 % of its data"},
 		"rising":        {key: number, rows: 100, byLoad: "only rises", byRows: "at 50"},
 		"time":          {key: func(n int) key { return number(n % 2) }, rows: 100, timeIndex: "k", byLoad: "only rises", byRows: "at 1"},
 		"rising, hash":  {key: number, rows: 100, modulus: 1, byLoad: "doubles", byRows: "doubles"},
@@ -84,9 +84,9 @@ func sampleOf(keys []string) *metasrvpb.KeySample {
 
 func TestDominantKeyIsNamed(t *testing.T) {
 	for key, want := range map[string]string{
-		"it's":                    "(k), 'it''s', has 100 %",
-		"\x1b[2J":                 "(k), x'1b5b324a', has 100 %",
-		strings.Repeat("ü", 2000): "(k), '" + strings.Repeat("ü", maxShownRunes-1) + "..., has 100 %",
+		"it's":                    "the k 'it''s' has 100 %",
+		"\x1b[2J":                 "the k x'1b5b324a' has 100 %",
+		strings.Repeat("ü", 2000): "the k '" + strings.Repeat("ü", maxShownRunes-1) + "... has 100 %",
 	} {
 		_, err := bytesRegion.ByRows(sampleOf([]string{key}), MinShare)
 		if !errors.Is(err, ErrDominantKey) || !strings.Contains(err.Error(), want) {

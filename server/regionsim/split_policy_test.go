@@ -48,7 +48,7 @@ func TestSplitWithoutAKey(t *testing.T) {
 		single := c.run(split(c.awaitTidy(region)[0], hostName(1))).GetTargetRegionIds()[0]
 		c.awaitTidy(region)
 		_, err := c.operator.Cluster().StartProcedure(c.ctx, split(single))
-		if err == nil || !strings.Contains(err.Error(), "'h000', has 100 % of its data") || !strings.Contains(err.Error(), "--at") {
+		if err == nil || !strings.Contains(err.Error(), "'h000' has 100 % of its data") || !strings.Contains(err.Error(), "--at") {
 			t.Errorf("the split of a region with one host: %v", err)
 		}
 	})
