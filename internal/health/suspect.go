@@ -91,7 +91,8 @@ func QueryBlocksWrites(n uint64, f nodehealth.Finding, leads bool) Problem {
 	case f.Cause == nodehealth.SlowQuery:
 		return p.run("The writes go on when the query ends. If you stop its caller, another replica takes over. Then wait", cmdAwaitElection)
 	}
-	return p.run(fmt.Sprintf("Another replica takes over if one is in sync and free. Otherwise restart node %d to end the query. Then wait", f.Node), cmdAwaitElection)
+	return p.advise("An in-sync replica without such a query takes over within 15 s").
+		run(fmt.Sprintf("If this problem stays, stop the clients that repeat the query, and restart node %d. Then wait", f.Node), cmdAwaitElection)
 }
 
 // LinksFail describes datanodes that can't reach each other, while no single node is at fault.

@@ -238,13 +238,15 @@ func (k *nodeCheck) costFor(route *storagepb.RouteRecord, region *storagepb.Regi
 	case registered && !leader.KeepsLeases:
 		return ""
 	}
-	blocked := uint32(0) // they store writes, but can't take over
+	var blocked, behindQueries uint32 // they store writes, but can't take over
 	for _, r := range region.Replicas {
 		works := r.CountsAsInSync() && k.stays(r.NodeId) && c.ElectionCondition(region)(r) == router.Reachable
-		if cause := c.Fault(region, r).Cause; works && !k.leaving[r.ReplicaId] && (cause == 0 || cause == nodehealth.StorageSlow) {
+		if f := c.Fault(region, r); works && !k.leaving[r.ReplicaId] && (f.Cause == 0 || f.Cause == nodehealth.StorageSlow || f.IsQuery()) {
 			left++
 			if c.IsBlocked(r) {
 				blocked++
+			} else if f.IsQuery() {
+				behindQueries++
 			}
 		}
 	}
@@ -257,6 +259,8 @@ func (k *nodeCheck) costFor(route *storagepb.RouteRecord, region *storagepb.Regi
 		return "would have no working in-sync replica"
 	case left <= blocked:
 		return "would have only blocked in-sync replicas, which can't lead. " + nodehealth.LastNodeAdvice
+	case left <= blocked+behindQueries && !c.LeaderFault(region).IsQuery(): // otherwise only a restart helps
+		return "would have only in-sync replicas that wait behind queries, which can't lead"
 	case left < route.MinInSyncReplicas:
 		return "would be below the minimum of in-sync replicas"
 	}

@@ -111,9 +111,10 @@ func (c *Cluster) blockedProblem(region *storagepb.RegionRecord, found nodehealt
 }
 
 // countBlocked returns the number of blocked replicas of region, and how many of them are in sync.
+// It includes the followers that wait behind a query.
 func (c *Cluster) countBlocked(region *storagepb.RegionRecord) (all, inSync int) {
 	for _, r := range region.Replicas {
-		if !c.IsBlocked(r) {
+		if !c.IsBlocked(r) && (!c.Fault(region, r).IsQuery() || r.ReplicaId == region.LeaderReplicaId) {
 			continue
 		}
 		all++

@@ -119,12 +119,12 @@ func (u *RegionHealthCounter) countAvailableInSync(region *storagepb.RegionRecor
 	return n
 }
 
-// canLead reports whether replica is available, so that it could act as the region leader. One that
-// waits for a query counts, because it stores all writes, and has a finding of its own.
+// canLead reports whether replica is available, so that it could act as the region leader. A leader
+// that waits behind a query counts, because it has a problem of its own.
 func (u *RegionHealthCounter) canLead(region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord) bool {
 	fault := u.cluster.Fault(region, replica)
-	return !u.isMissingOrFailedPromotion(replica) && u.condition(replica).MayLead() && (!fault.BlocksRequests() || fault.IsQuery()) &&
-		!u.cluster.IsBlocked(replica)
+	isFaulty := fault.BlocksRequests() && (!fault.IsQuery() || replica.GetReplicaId() != region.GetLeaderReplicaId())
+	return !u.isMissingOrFailedPromotion(replica) && u.condition(replica).MayLead() && !isFaulty && !u.cluster.IsBlocked(replica)
 }
 
 // hasSuccessor reports whether region could fail over to another replica now.

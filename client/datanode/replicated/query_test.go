@@ -136,6 +136,20 @@ func TestLastFreeReplicaTakesOverFromAbandonedQueries(t *testing.T) {
 		defer c.abandonQuery(released.ReadFromFollower)()
 		c.wantWriteWithin(takeoverLimit, "2")
 		c.awaitNotice("wait behind a query", "1 more replica")
+		c.wantProblems()
+		health, err := c.Metasrv().Cluster().GetHealth(t.Context(), &metasrvpb.GetHealthRequest{})
+		c.must(err)
+		if got := health.GetDatanodeFailures(); got != 0 {
+			t.Errorf("%d datanodes may fail, although only the leader can lead", got)
+		}
+		leader, _ := c.rolesOfFirstRegion()
+		for _, n := range c.nodes {
+			stop, err := c.Metasrv().Cluster().CheckStop(t.Context(), &metasrvpb.CheckStopRequest{NodeIds: []uint64{uint64(n.id)}})
+			c.must(err)
+			if want := n != leader; stop.GetVerdict().GetOk() != want {
+				t.Errorf("node %d may stop: got %v, want %v", n.id, stop.GetVerdict(), want)
+			}
+		}
 	})
 }
 
