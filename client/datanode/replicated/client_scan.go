@@ -33,8 +33,8 @@ const (
 //
 // Scan reads page by page, and goes on through failovers and splits. It sees all writes that were
 // acknowledged before it began, and may see later ones. A key with several rows has one element for
-// each, in the order of the Scanner. These rows are from one moment, however large the key is: see
-// ErrKeyChanged. Scan holds at most 64 MiB of a large key in memory.
+// each, in the order of the Scanner. These rows are from one moment, or else Scan ends with
+// ErrKeyChanged. Scan holds about 64 MiB of a large key in memory.
 //
 // At the table's read limit, Scan waits between pages. It returns a client.ThrottledError only if
 // ctx ends too soon for that.

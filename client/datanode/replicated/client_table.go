@@ -88,8 +88,8 @@ func (c *Client) ListTables(ctx context.Context) ([]string, error) {
 	return names, err
 }
 
-// DropTable drops a table, or returns metasrv.ErrTableNotFound. During the cluster's retention,
-// metactl table undrop brings it back.
+// DropTable drops a table, or returns metasrv.ErrTableNotFound. Its rows are deleted at once,
+// unless the cluster has a drop retention. During that time, metactl table undrop brings it back.
 func (c *Client) DropTable(ctx context.Context, table string) error {
 	defer c.frontend.Routes().Invalidate(c.tableName(table), 0)
 	name := &metasrvpb.TableName{CatalogName: c.catalog, SchemaName: c.schema, TableName: table}

@@ -44,7 +44,7 @@ type Engine interface {
 	//
 	// Sync runs beside the calls of machines, including Close. It may skip the rows of a machine
 	// that is closed before it returns, and must not fail because of one: the kit keeps that
-	// machine's log. It still covers each Drop, and all that an open machine's Applied reports.
+	// machine's log. It must not skip a Drop, or the earlier batches of a reopened machine.
 	Sync() error
 	// Drop deletes the data of a machine that is not open, if there is any. The kit deletes its
 	// Dir.
@@ -181,7 +181,8 @@ type Row struct {
 type Scanner interface {
 	// Scan calls yield for the rows with start <= key < end, in the bytewise order of their keys,
 	// until it returns false. An empty end is no limit. yield doesn't keep value. A key with
-	// several rows gets one call for each, in an order that depends only on the state.
+	// several rows gets one call for each, in an order that depends only on the state. The
+	// bounds need not be keys: a page after the key "a" starts at "a\x00".
 	Scan(start, end string, yield func(key string, value []byte) bool) error
 }
 

@@ -15,9 +15,9 @@ import (
 // tooLarge returns ErrRefused for a read, or ErrResultLost for a write, which has been executed.
 func tooLarge(kind *metasrv.Error, bytes, limit int) error {
 	if kind == ErrResultLost {
-		return kind.With("the write was executed, but its result has %d bytes, and the limit is %d", bytes, limit)
+		return kind.With("the write was executed, but its result needs a message of %d bytes, and the limit is %d", bytes, limit)
 	}
-	return kind.With("the result has %d bytes, and the limit is %d", bytes, limit)
+	return kind.With("the result needs a message of %d bytes, and the limit is %d", bytes, limit)
 }
 
 // checkStreamedResult refuses a result that would break its stream, and with it the other writes.

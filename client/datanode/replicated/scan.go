@@ -31,12 +31,31 @@ func (s *service) scan(ctx context.Context, request *datanodepb.ScanRequest) (*d
 
 // scanPage returns the page that request asks for, and the bytes that were read for it.
 func (p *process) scanPage(ctx context.Context, state scannedState, request *datanodepb.ScanRequest) (*datanodepb.ScanResponse, int, error) {
+	state.scan = checkingKeys(state.scan)
 	if request.GetWithinKey() == nil {
 		return scanKeys(request, state.scan)
 	}
 	end := whenSlow(func() { transfer.ReportWorking(ctx) }) // a retry would search the position again
 	defer end()
 	return p.cursors.page(ctx, state, request)
+}
+
+// checkingKeys fails a scan that yields a key out of range or out of order. A client would repeat
+// rows otherwise, and might never end.
+func checkingKeys(scan scanFunc) scanFunc {
+	return func(start, end string, yield func(string, []byte) bool) error {
+		var wrong error
+		lowest := start
+		err := scan(start, end, func(key string, value []byte) bool {
+			if key < lowest || end != "" && key >= end {
+				wrong = ErrRefused.With("the program's Scan from %.100q to %.100q has yielded the key %.100q, which is out of range or out of order", start, end, key)
+				return false
+			}
+			lowest = key
+			return yield(key, value)
+		})
+		return cmp.Or(err, wrong)
+	}
 }
 
 // scanKeys returns a page of whole keys, and the bytes that it has read.

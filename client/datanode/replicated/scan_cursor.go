@@ -26,8 +26,9 @@ const (
 )
 
 // ErrKeyChanged ends a Client.Scan within a key of more than 64 MiB. The rows of that key that Scan
-// has read have changed, and its datanode no longer has their earlier state, as after a failover.
-// Discard the rows of that key, and scan again from it.
+// has read have changed, and its datanode has no snapshot of them. That happens after a failover,
+// and after each 128 MiB from a StateMachine. Discard the rows of that key, and scan again from
+// it.
 var ErrKeyChanged = &metasrv.Error{Kind: metasrv.KindFailedPrecondition, Reason: "KEY_CHANGED"}
 
 // scannedState is the state of a region, as a scan needs it.

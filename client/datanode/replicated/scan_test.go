@@ -158,6 +158,23 @@ func TestScanReadsAMediumKeyWithoutItsCursor(t *testing.T) {
 	}
 }
 
+func TestScannerMustKeepItsRangeAndOrder(t *testing.T) {
+	for keys, isRight := range map[string]bool{"b b c": true, "a b": false, "b d": false, "c b": false} {
+		scan := func(_, _ string, yield func(string, []byte) bool) error {
+			for key := range strings.FieldsSeq(keys) {
+				if !yield(key, nil) {
+					break
+				}
+			}
+			return nil
+		}
+		request := &datanodepb.ScanRequest{Start: []byte("b"), End: []byte("d")}
+		if _, _, err := new(process).scanPage(t.Context(), scannedState{scan: scan}, request); errors.Is(err, ErrRefused) == isRight {
+			t.Errorf("the keys %q have got %v", keys, err)
+		}
+	}
+}
+
 func TestReleasedClientLearnsTheLimitOfAPage(t *testing.T) {
 	suite.Simulation(t)
 	simulate(t, 1, func(t *testing.T, c *cluster) {
