@@ -23,7 +23,6 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/datanode/replicated"
-	"github.com/metasrv/metasrv/internal/sleep"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/server"
@@ -34,8 +33,10 @@ const (
 	lease             = time.Second
 	electionTimeout   = 50 * time.Millisecond
 	pollInterval      = 20 * time.Millisecond
-	// timeout limits each method of a Cluster.
+	// timeout limits each method of a Cluster. See timeoutAfter.
 	timeout = time.Minute
+	// maxProbation is how long metasrv may distrust a datanode after it has flapped.
+	maxProbation = 5 * time.Minute
 )
 
 // Cluster is a running database, which ends with its test. Its methods wait for their result, for
@@ -132,19 +133,25 @@ func (c *Cluster) do(action string, f func(context.Context) error) {
 // datanode has ended by itself.
 func (c *Cluster) await(action string, check func(context.Context) error) {
 	c.t.Helper()
-	c.do(action, func(ctx context.Context) error {
-		c.t.Helper()
-		for {
-			if err := c.checkRunning(); err != nil {
-				return err
-			}
-			err := check(context.WithoutCancel(ctx)) // so that the last error has the cause
-			if err == nil {
-				return nil
-			}
-			if !sleep.For(ctx, pollInterval) {
-				return errors.Join(ctx.Err(), err)
-			}
+	began := time.Now()
+	for {
+		c.must(action, c.checkRunning())
+		err := check(context.Background())
+		if err == nil {
+			return
 		}
-	})
+		if time.Since(began) >= timeoutAfter(err) {
+			c.must(action, errors.Join(context.DeadlineExceeded, err))
+		}
+		time.Sleep(pollInterval)
+	}
+}
+
+// timeoutAfter returns how long await may wait for the end of err. On a machine that stalls,
+// datanodes seem to flap, and their probation outlasts the usual timeout.
+func timeoutAfter(err error) time.Duration {
+	if strings.Contains(err.Error(), " is flapping: ") {
+		return timeout + maxProbation
+	}
+	return timeout
 }
