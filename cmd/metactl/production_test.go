@@ -213,7 +213,7 @@ func TestProductionAsksEachMember(t *testing.T) {
 	token = strings.TrimSpace(token)
 	operator{t, []string{"--endpoints", members[0].GRPCAddr(), "--token", token}}.awaitStates("metadata-backups=unknown", "roles=passed")
 	for _, m := range members {
-		wantText(t, getPage(t, "http://"+m.HTTPAddr()+"/ui/production", token),
+		wantText(t, awaitPage(t, "http://"+m.HTTPAddr()+"/ui/production", token),
 			`metadata-backups <span class="state unknown">`, "without --expect-cluster-id", "3 members: m1, m2, m3", `roles <span class="state passed">`)
 	}
 
@@ -221,6 +221,16 @@ func TestProductionAsksEachMember(t *testing.T) {
 		t.Fatal(err)
 	}
 	admin.awaitStates("metadata-backups=unknown", "roles=unknown")
+}
+
+// awaitPage loads a page again while the console gives up on the cluster, as on a busy machine.
+func awaitPage(t *testing.T, url, token string) (page string) {
+	t.Helper()
+	testwait.Poller{Timeout: time.Minute, Interval: 100 * time.Millisecond}.Until(t, "the cluster responds to the console", func() bool {
+		page = getPage(t, url, token)
+		return !strings.Contains(page, "The cluster has not responded within")
+	})
+	return page
 }
 
 func getPage(t *testing.T, url, token string) string {
