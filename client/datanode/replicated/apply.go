@@ -99,7 +99,7 @@ func (r *replica) applyAfterQueries(ctx context.Context, limit uint64) error {
 
 // lockQueries is queryGate.lock until the replica stops.
 func (r *replica) lockQueries(ctx context.Context) error {
-	ctx, cancel := withEnd(ctx, r.ctx)
+	ctx, cancel := mergeCancel(ctx, r.ctx)
 	defer cancel()
 	if err := r.queries.lock(ctx); err != nil {
 		return cmp.Or(context.Cause(r.ctx), err)

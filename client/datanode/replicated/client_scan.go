@@ -161,7 +161,8 @@ func (s *tableScan) fetch(ctx context.Context, c *regionCursor) error {
 	}
 	c.rows = rowsOf(page.GetRows())
 	c.more = page.GetMore()
-	if c.endsInLargeKey = page.LargeKey != nil; c.endsInLargeKey {
+	c.endsInLargeKey = page.LargeKey != nil
+	if c.endsInLargeKey {
 		c.rows = append(c.rows, Row{Key: string(page.GetLargeKey())})
 	}
 	return nil

@@ -179,7 +179,7 @@ func (b *diskBackend) query(read Read) ([]byte, error) {
 		return nil, errMachineReplaced
 	}
 	defer m.release()
-	ctx, cancel := withEnd(read.Context, m.ctx)
+	ctx, cancel := mergeCancel(read.Context, m.ctx)
 	defer cancel()
 	read.Context = ctx
 	result, err := m.Query(read)

@@ -14,15 +14,16 @@ import (
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 )
 
-// slowQueryTime is when a query becomes slow. It is well below followerTimeout, so that the client
-// learns of it in time.
+// slowQueryTime is the threshold for a slow query. It is well below followerTimeout, so that the
+// client learns of the query in time.
 const slowQueryTime = 400 * time.Millisecond
 
 // queryGate is a readers-writer lock between the queries and the changes of one state. It is fair,
 // and its waiters can give up.
 type queryGate struct {
+	// all has the slow queries of the whole datanode.
 	all *slowQueries
-	// closed ends with the state, and then ends the contexts of its queries.
+	// closed is canceled when the state is closed, which cancels its queries.
 	closed context.Context
 	// slots is nil if queries may run beside changes.
 	slots *semaphore.Weighted
@@ -30,7 +31,7 @@ type queryGate struct {
 	hasUnapplied func() bool
 	// waiting counts the changes that wait for the lock.
 	waiting atomic.Int32
-	// slow counts the state's queries in all.
+	// slow counts the slow queries of this state.
 	slow atomic.Int32
 }
 
@@ -63,8 +64,8 @@ func (g *queryGate) unlock() {
 // isHeldBySlowQuery reports whether a change would have to wait for a slow query.
 func (g *queryGate) isHeldBySlowQuery() bool { return g.slots != nil && g.slow.Load() > 0 }
 
-// withEnd returns a context that also ends with another one.
-func withEnd(parent, other context.Context) (context.Context, context.CancelFunc) {
+// mergeCancel returns a context with the values of parent, which is canceled with parent or other.
+func mergeCancel(parent, other context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(parent)
 	stop := context.AfterFunc(other, cancel)
 	return ctx, func() {
@@ -79,7 +80,7 @@ func (g *queryGate) run(caller context.Context, request *datanodepb.ReadRequest,
 	if err := g.all.admit(g, request.GetKey()); err != nil {
 		return err
 	}
-	ctx, cancel := withEnd(caller, g.closed)
+	ctx, cancel := mergeCancel(caller, g.closed)
 	defer cancel()
 	if g.slots != nil {
 		if g.slots.Acquire(ctx, 1) != nil {

@@ -36,7 +36,7 @@ type runningQuery struct {
 
 	// slowQueries.mu guards the fields below. caller belongs to the request, or to its last retry.
 	caller context.Context
-	// goneAt is when a report has first found caller done, or zero.
+	// goneAt is when report first saw that caller was canceled, or zero.
 	goneAt time.Time
 }
 

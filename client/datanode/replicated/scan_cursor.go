@@ -86,7 +86,8 @@ func (k *keyCursors) page(ctx context.Context, state scannedState, request *data
 	}
 	readBytes := c.readBytes
 	c.readBytes = 0
-	if c.position = page.GetNext(); c.position == nil {
+	c.position = page.GetNext()
+	if c.position == nil {
 		c.stop()
 	} else {
 		k.keep(c)
@@ -214,7 +215,8 @@ func readKey(ctx context.Context, scan scanFunc, key string, from *datanodepb.Ke
 		err := scan(key, key+"\x00", func(_ string, value []byte) bool {
 			if size >= keyPageBytes {
 				page.Next = &datanodepb.KeyPosition{Rows: rows, Digest: digest.Sum(nil)}
-				if wanted = yield(page, nil); !wanted {
+				wanted = yield(page, nil)
+				if !wanted {
 					return false
 				}
 				page = &datanodepb.ScanResponse{}
@@ -228,7 +230,8 @@ func readKey(ctx context.Context, scan scanFunc, key string, from *datanodepb.Ke
 				failure = ctx.Err()
 				return failure == nil && (found || rows < from.GetRows())
 			}
-			if size += len(key) + len(value) + rowOverhead; size >= maxMessageBytes {
+			size += len(key) + len(value) + rowOverhead
+			if size >= maxMessageBytes {
 				failure = errRowsTooLarge(key)
 				return false
 			}
