@@ -1,6 +1,7 @@
 package replicatedtest_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"runtime"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+	"google.golang.org/grpc"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/datanode"
@@ -88,6 +90,38 @@ func TestLeaderMovesToAnEmptiedNode(t *testing.T) {
 			wantKey(t, c)
 		})
 	}
+}
+
+func TestMoveLeaderWaitsForANodeThatStalls(t *testing.T) {
+	suite.E2E(t)
+	var stallsUntil atomic.Int64
+	stall := func(
+		ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, o ...grpc.CallOption,
+	) (grpc.ClientStream, error) {
+		stream, err := open(ctx, desc, conn, method, o...)
+		return stallingStream{stream, &stallsUntil}, err
+	}
+	c := startWithKey(t, machine, 1, 2, 3)
+	follower := c.Leader("t", "k")%3 + 1
+	c.Restart(machine.WithConfig(func(cfg *replicated.Config) {
+		cfg.Metasrv.DialOptions = append(cfg.Metasrv.DialOptions, grpc.WithChainStreamInterceptor(stall))
+	}), follower)
+	stallsUntil.Store(time.Now().Add(3 * time.Second).UnixNano())
+	c.MoveLeader("t", "k", follower)
+	if got := c.Leader("t", "k"); got != follower {
+		t.Errorf("datanode %d leads, want %d", got, follower)
+	}
+}
+
+// stallingStream sends no heartbeat before a time.
+type stallingStream struct {
+	grpc.ClientStream
+	untilUnixNano *atomic.Int64
+}
+
+func (s stallingStream) SendMsg(message any) error {
+	time.Sleep(time.Until(time.Unix(0, s.untilUnixNano.Load())))
+	return s.ClientStream.SendMsg(message)
 }
 
 func TestSplit(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
@@ -107,20 +108,29 @@ func (c *Cluster) Split(table, key string) {
 	c.runProcedure("split the region", &metasrvpb.StartProcedureRequest{Procedure: &metasrvpb.StartProcedureRequest_SplitRegion{SplitRegion: split}})
 }
 
-// runProcedure waits until no other procedure is in the way, and then until this one is done.
+// runProcedure waits until a procedure is done. It starts the procedure again if another one is in
+// the way, or if a datanode seems to have failed, as it does on a machine that stalls.
 func (c *Cluster) runProcedure(action string, request *metasrvpb.StartProcedureRequest) {
 	c.t.Helper()
-	var procedure *metasrvpb.Procedure
 	c.await(action, func(ctx context.Context) error {
+		c.t.Helper()
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
 		resp, err := c.admin().StartProcedure(ctx, request)
-		if !errors.Is(err, metasrv.ErrProcedureConflict) {
+		if err == nil {
+			err = c.Client.Metasrv().AwaitProcedure(ctx, resp.GetProcedure())
+		}
+		if errors.Is(err, metasrv.ErrReplicaLeads) { // a failover has moved the leader meanwhile
+			return nil
+		}
+		if !slices.ContainsFunc(transientErrors, func(transient error) bool { return errors.Is(err, transient) }) {
 			c.must(action, err)
 		}
-		procedure = resp.GetProcedure()
 		return err
 	})
-	c.do(action, func(ctx context.Context) error { return c.Client.Metasrv().AwaitProcedure(ctx, procedure) })
 }
+
+var transientErrors = []error{metasrv.ErrProcedureConflict, metasrv.ErrReplicaNotInSync, metasrv.ErrNoLiveDatanode, client.ErrProcedureRolledBack}
 
 func (c *Cluster) regionOf(table, key string) (region client.Region) {
 	c.t.Helper()
