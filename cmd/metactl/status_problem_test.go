@@ -57,9 +57,10 @@ func exampleProblems() map[string][]health.Problem {
 		"CannotServe": servingFaults(),
 		"LinksFail":   {health.LinksFail([]nodehealth.Link{{From: nodehealth.Caller{Node: 1}, To: 2}})},
 		"QueryBlocksWrites": {
-			health.QueryBlocksWrites(1, behindQuery(nodehealth.SlowQuery), true),
-			health.QueryBlocksWrites(2, behindQuery(nodehealth.AbandonedQuery), true),
-			health.QueryBlocksWrites(1, behindQuery(nodehealth.AbandonedQuery), false),
+			health.QueryBlocksWrites(1, behindQuery(nodehealth.SlowQuery), true, false),
+			health.QueryBlocksWrites(2, behindQuery(nodehealth.AbandonedQuery), true, false),
+			health.QueryBlocksWrites(1, behindQuery(nodehealth.AbandonedQuery), true, true),
+			health.QueryBlocksWrites(1, behindQuery(nodehealth.AbandonedQuery), false, false),
 		},
 		"ZoneLinkFails": {
 			health.ZoneLinkFails(nodehealth.ZoneLink{Zones: [2]string{"a", "b"}}, 0, false),

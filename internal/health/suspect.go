@@ -71,8 +71,9 @@ func (p Problem) withFixOf(f nodehealth.Finding, isLastCopy bool) Problem {
 }
 
 // QueryBlocksWrites describes n replicas that apply no writes until a query ends. f is one of them.
-// leads is true if they lead their regions, whose requests then wait.
-func QueryBlocksWrites(n uint64, f nodehealth.Finding, leads bool) Problem {
+// leads is true if they lead their regions, whose requests then wait. isPaused is true while
+// failover is paused.
+func QueryBlocksWrites(n uint64, f nodehealth.Finding, leads, isPaused bool) Problem {
 	text := f.String()
 	if !leads {
 		text += ". Another replica serves the region"
@@ -88,6 +89,9 @@ func QueryBlocksWrites(n uint64, f nodehealth.Finding, leads bool) Problem {
 	case !leads:
 		return p.run(fmt.Sprintf("The replica catches up when the query ends. To end it now, restart node %d once that is safe", f.Node),
 			fmt.Sprintf("metactl node ok-to-stop %d", f.Node))
+	case isPaused:
+		return p.run(fmt.Sprintf("No replica takes over while failover is paused. To end the query now, restart node %d. Then wait", f.Node), cmdAwaitElection).
+			inspect("What pauses failover", "metactl maintenance status")
 	case f.Cause == nodehealth.SlowQuery:
 		return p.run("The writes go on when the query ends. If you stop its caller, another replica takes over. Then wait", cmdAwaitElection)
 	}

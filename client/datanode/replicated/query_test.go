@@ -172,6 +172,44 @@ func TestAbandonedQueryOnAFollowerDelaysNoRequest(t *testing.T) {
 	})
 }
 
+func TestDrainDoesNotWaitForAnAbandonedQuery(t *testing.T) {
+	suite.Simulation(t)
+	simulateBothKinds(t, 1, func(t *testing.T, c *cluster) {
+		c.count(1, nil)
+		c.start(c.newNode())
+		time.Sleep(3 * time.Second)
+		stuck := c.leaderOf(0)
+		awaitEnd := c.abandonQuery(c.Read)
+		began := time.Now()
+		var draining sync.WaitGroup
+		draining.Go(func() { c.drain(stuck) })
+		c.wantWriteWithin(takeoverLimit, "2")
+		draining.Wait()
+		if took := time.Since(began); took > longQuery/2 {
+			t.Errorf("the drain has taken %s", took)
+		}
+		awaitEnd()
+		c.kill(stuck)
+		c.wantWriteWithin(time.Second, "3")
+	})
+}
+
+// A quarantine pauses failover, so status must not promise a takeover.
+func TestTakeoverFromAnAbandonedQueryWaitsForTheEndOfAQuarantine(t *testing.T) {
+	suite.Simulation(t)
+	simulate(t, 1, func(t *testing.T, c *cluster) {
+		backup := c.backUp()
+		c.count(1, nil)
+		c.restore(backup)
+		defer c.abandonQuery(c.Read)()
+		var writing sync.WaitGroup
+		writing.Go(func() { c.wantWriteWithin(takeoverLimit, "2") })
+		c.awaitProblem("blocking_query", "No replica takes over while failover is paused")
+		c.endQuarantine()
+		writing.Wait()
+	})
+}
+
 func TestAnotherOwnerTakesOverFromAnAbandonedQuery(t *testing.T) {
 	simulateShared(t, 1, func(t *testing.T, c *sharedCluster) {
 		c.count(1, nil)

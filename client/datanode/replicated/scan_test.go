@@ -97,6 +97,13 @@ func TestScanOfALargeKeyGoesOn(t *testing.T) {
 		"after a failover": func(c *cluster) { c.kill(c.leaderOf(0)) },
 		"after a stop":     func(c *cluster) { c.leaderOf(0).stop() },
 		"after a split":    func(c *cluster) { c.await(c.Metasrv().SplitRegion(c.t.Context(), c.firstRegion("t"))) },
+		"after a drain": func(c *cluster) {
+			c.start(c.newNode())
+			time.Sleep(3 * time.Second)
+			c.drain(c.leaderOf(0))
+		},
+		"after a restore of metasrv": func(c *cluster) { c.restore(c.backUp()) },
+		"at 80 ms":                   func(c *cluster) { c.delayAllLinks(80 * time.Millisecond) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulateWith(t, onDisk, 1, func(_ *testing.T, c *cluster) {

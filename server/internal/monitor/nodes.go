@@ -59,7 +59,7 @@ func blockingQueries(s *snapshot, leads bool) []health.Problem {
 	if len(found) == 0 {
 		return nil
 	}
-	return []health.Problem{health.QueryBlocksWrites(uint64(len(found)), found[0], leads)}
+	return []health.Problem{health.QueryBlocksWrites(uint64(len(found)), found[0], leads, s.halt.Kind != "")}
 }
 
 // zoneLinkFindings returns a notice or a problem for each failed link between two zones.
