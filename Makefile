@@ -48,7 +48,7 @@ FROM ?= latest
 
 # With less garbage collection, the compiler, the linters and simulations need less CPU time. Tests
 # that measure the memory of processes keep the default.
-build quick test simulations tsdb-tests race-sample fences fences-sample lint api: export GOGC ?= 400
+build quick test scenarios simulations tsdb-tests race-sample fences fences-sample lint api: export GOGC ?= 400
 
 .PHONY: help
 help: ## Print this list
@@ -115,16 +115,24 @@ quick: check-fmt ## Vet, and test with -short the packages that the current chan
 	$(call go-test,-suite unmarked -changed $(CHANGES),-short)
 
 .PHONY: test
-test: ## Run the tests of all modules, except those of e2e, slow-e2e, simulations and tsdb-tests (FIRST=n sets the base seed)
+test: ## Run the tests of all modules, except those of e2e, slow-e2e, scenarios, simulations and tsdb-tests (FIRST=n sets the base seed)
 	@$(call go-test,-suite test,-count=1)
 
+# An idle cluster with short leases needs up to a quarter of a processor. With too many of them at
+# once, heartbeats come too late, and datanodes seem to fail.
+FEW_AT_ONCE = -p $$(getconf _NPROCESSORS_ONLN) -parallel 4
+
 .PHONY: e2e
-e2e: programs ## Run the tests of whole clusters, and those that start processes (the console's need Chromium)
-	@E2E_BIN=$(BIN) $(call go-test,-suite e2e,-count=1)
+e2e: programs ## Run the tests of whole clusters in real time, and those that start processes (the console's need Chromium)
+	@E2E_BIN=$(BIN) $(call go-test,-suite e2e,-count=1 $(FEW_AT_ONCE))
 
 .PHONY: slow-e2e
 slow-e2e: programs ## Run the end-to-end tests that need much CPU time
 	@E2E_BIN=$(BIN) $(call go-test,-suite slow-e2e,-count=1)
+
+.PHONY: scenarios
+scenarios: ## Run the tests of whole clusters in simulated time
+	@$(call go-test,-suite scenarios,-count=1)
 
 .PHONY: simulations
 simulations: ## Run the tests that compute for long, such as simulated weeks of the scheduler
@@ -138,7 +146,7 @@ tsdb-tests: ## Run the tests of the example database's SQL engine, protocols, st
 # Under the race detector, tests compute more than they wait. Too many at once miss their timeouts.
 .PHONY: race
 race: programs ## Run every test of all modules under the race detector (needs a C compiler)
-	@E2E_BIN=$(BIN) CGO_ENABLED=1 $(call go-test,-suite all,-count=1 -race -cpu 1 -p $$(getconf _NPROCESSORS_ONLN) -parallel 4)
+	@E2E_BIN=$(BIN) CGO_ENABLED=1 $(call go-test,-suite all,-count=1 -race -cpu 1 $(FEW_AT_ONCE))
 
 .PHONY: race-sample
 race-sample: ## Run the short tests that are nearest to the current change under the race detector

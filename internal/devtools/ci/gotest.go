@@ -21,7 +21,7 @@ import (
 // another.
 func runTests(ctx context.Context, tree source.Tree, args []string, out io.Writer) error {
 	flags := flag.NewFlagSet("ci test", flag.ContinueOnError)
-	suite := flags.String("suite", string(source.Unit), "the `suite` to run: test, e2e, slow-e2e, simulations, tsdb-tests, unmarked or all")
+	suite := flags.String("suite", string(source.Unit), "the `suite` to run: test, e2e, slow-e2e, scenarios, simulations, tsdb-tests, unmarked or all")
 	modules := flags.String("modules", ".", "the `folders` of the modules")
 	packages := flags.String("packages", "./...", "the `patterns` of the packages, from the folder of each module")
 	changed := flags.String("changed", "", "run only the tests that the files in this `list` can affect")
@@ -60,7 +60,7 @@ func runTests(ctx context.Context, tree source.Tree, args []string, out io.Write
 	wg.Wait()
 	r.printSummary()
 	if *changed == "" && len(r.passed)+len(r.failed)+len(r.skipped) == 0 {
-		const targets = "make test, make e2e, make slow-e2e, make simulations and make tsdb-tests"
+		const targets = "make test, make e2e, make slow-e2e, make scenarios, make simulations and make tsdb-tests"
 		errs = append(errs, fmt.Errorf("no test of the suite %q has run: each test is in one of %s", *suite, targets))
 	}
 	return errors.Join(errs...)

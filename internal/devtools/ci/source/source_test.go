@@ -85,6 +85,7 @@ func TestSuites(t *testing.T) {
 func TestDefaultSuites(t *testing.T) {
 	for file, want := range map[string]Suite{
 		"client/datanode/write_test.go":           Unit,
+		"server/regionsim/a_test.go":              Scenarios,
 		"examples/tsdb/cmd/tsdb/a_test.go":        Unit,
 		"examples/tsdb/store/released_test.go":    Unit,
 		"examples/tsdb/store/a_test.go":           TSDB,

@@ -17,6 +17,7 @@ const (
 	Unit        Suite = "test"
 	E2E         Suite = "e2e"
 	SlowE2E     Suite = "slow-e2e"
+	Scenarios   Suite = "scenarios"
 	Simulations Suite = "simulations"
 	TSDB        Suite = "tsdb-tests"
 )
@@ -33,8 +34,9 @@ var defaultSuites = []struct {
 	patterns []string
 }{
 	{Unit, []string{"examples/tsdb/cmd", "examples/tsdb/store/released_test.go"}},
-	// These tests run members or datanodes.
-	{E2E, []string{processTests, "cmd/metasrv/sim", "server/regionsim", "deploy/controller"}},
+	{Scenarios, []string{"cmd/metasrv/sim", "server/regionsim"}},
+	// These tests run members or datanodes in real time.
+	{E2E, []string{processTests, "deploy/controller"}},
 	{E2E, []string{"examples/tsdb/datanode", "examples/tsdb/frontend/*.go", "examples/tsdb/frontend/cluster", "examples/tsdb/platform"}},
 	{E2E, []string{"bench"}}, // it links the client of etcd, which takes long to compile
 	{TSDB, []string{"examples/tsdb"}},
