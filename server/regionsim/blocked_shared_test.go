@@ -13,6 +13,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client/datanode/shared"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router"
 )
@@ -95,6 +96,7 @@ func TestBlockedSharedRegionGoesToTheNeededBuild(t *testing.T) {
 }
 
 func TestBlockedSharedRegionWaitsForAFittingBuild(t *testing.T) {
+	suite.Simulation(t)
 	runScenario(t, 0, defaults, func(t *testing.T, c *scenario) {
 		nodes := c.joinShared(2)
 		g := c.sharedTable("t", 1)[0]

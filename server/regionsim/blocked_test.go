@@ -201,6 +201,7 @@ func TestDrainPausesBetweenCopiesThatCantLead(t *testing.T) {
 }
 
 func TestRepairPausesBetweenCopiesThatCantLead(t *testing.T) {
+	suite.Simulation(t)
 	runScenario(t, 3, repairing, func(t *testing.T, c *scenario) {
 		region := c.table("t", 1, 2)[0]
 		leader, followers, others := c.roles(region)

@@ -133,6 +133,7 @@ func TestFlappingZoneStopsStallingTheOthers(t *testing.T) {
 }
 
 func TestFlappingNodeIsNamedWhateverFails(t *testing.T) {
+	suite.Simulation(t)
 	outages := map[string]func(c *scenario, n *datanode) outage{
 		"all its links":      func(c *scenario, n *datanode) outage { return c.ofZone(n) },
 		"its links to peers": func(c *scenario, n *datanode) outage { return c.ofPeerLinks(n) },

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -184,6 +185,7 @@ func TestStopOfANodeThatServesWithoutMetasrvIsRefused(t *testing.T) {
 }
 
 func TestMoveWaitsForTheReservedStopOfItsTarget(t *testing.T) {
+	suite.Simulation(t)
 	runScenario(t, 2, noRepairs, func(t *testing.T, c *scenario) {
 		region := c.table("t", 1, 1)[0]
 		source, _, free := c.roles(region)

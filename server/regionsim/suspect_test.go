@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -75,6 +76,7 @@ func forEachServingFault(t *testing.T, timeouts timeouts, test func(t *testing.T
 }
 
 func TestNodeThatCannotServeIsFailedOverAndNamed(t *testing.T) {
+	suite.Simulation(t)
 	forEachServingFault(t, noRepairs, func(t *testing.T, c *scenario, fault servingFault, n *datanode, regions []uint64) {
 		n.suffer(fault, regions[0])
 		if time.Sleep(maxOutage); fault == diskIsSlow || fault == filesAreSlow {
@@ -95,6 +97,7 @@ func TestNodeThatCannotServeIsFailedOverAndNamed(t *testing.T) {
 }
 
 func TestReplicasOfLastingSuspectsAreRebuilt(t *testing.T) {
+	suite.Simulation(t)
 	forEachServingFault(t, repairing, func(_ *testing.T, c *scenario, fault servingFault, n *datanode, regions []uint64) {
 		n.suffer(fault, regions[0])
 		time.Sleep(4 * time.Second)
@@ -163,6 +166,7 @@ func TestCutOffLeaderKeepsItsFollowersInSync(t *testing.T) {
 }
 
 func TestNothingMovesWithoutOneFaultyNode(t *testing.T) {
+	suite.Simulation(t)
 	all := func(fault servingFault) func(*scenario) {
 		return func(c *scenario) {
 			for _, n := range c.nodes {

@@ -62,6 +62,7 @@ func (c *scenario) isLedFromZone(zone string, regions []uint64) bool {
 }
 
 func TestLeadersMoveToTheZoneThatBothReach(t *testing.T) {
+	suite.Simulation(t)
 	runInThreeZones(t, func(t *testing.T, c *scenario) {
 		regions := c.table("t", 8, 3)
 		c.ofZoneLink("a", "b")(true)

@@ -93,6 +93,7 @@ func TestSnapshotsKeepTheLimitsOfTheOperator(t *testing.T) {
 
 // The last replica in the queue becomes the next one, once its region refuses writes.
 func TestRegionThatRefusesWritesIsCopiedFirst(t *testing.T) {
+	suite.Simulation(t)
 	simulateDisks(t, 1, func(t *testing.T, c *diskCluster) {
 		tables := []string{"a", "b", "c", "d"}
 		for _, table := range tables {

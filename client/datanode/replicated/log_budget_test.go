@@ -15,6 +15,7 @@ import (
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/internal/dirsize"
 	"github.com/metasrv/metasrv/client/frontend"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -31,6 +32,7 @@ func TestLogsOfManyRegionsShareOneLimit(t *testing.T) {
 
 // Another node leads when the follower returns, and has restarted meanwhile.
 func TestAbsentFollowerGetsWhatItHasMissed(t *testing.T) {
+	suite.Simulation(t)
 	const missed = testLogLimit * 3 / 4
 	for name, stop := range map[string]func(*cluster, *node){"stop": func(_ *cluster, n *node) { n.stop() }, "crash": (*cluster).kill} {
 		t.Run(name, func(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 	"github.com/metasrv/metasrv/client/datanode"
 	"github.com/metasrv/metasrv/client/datanode/internal/sharedlog"
 	"github.com/metasrv/metasrv/client/frontend"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -271,6 +272,7 @@ func TestLowerLimitLeavesRoomBesideAStuckLog(t *testing.T) {
 
 // After a crash, the follower doesn't know what is committed, and has no room for its snapshot.
 func TestUnconfirmedLogLeavesRoomForOthers(t *testing.T) {
+	suite.Simulation(t)
 	const diskBytes = 200 << 20
 	simulateDisks(t, 1, func(t *testing.T, c *diskCluster) {
 		c.growStates("t", 512<<10)
@@ -348,6 +350,7 @@ func TestLogOfAReplicaThatCannotBeOpenedComesOnTop(t *testing.T) {
 }
 
 func TestOnlyTheFollowerThatLagsMostIsGivenUp(t *testing.T) {
+	suite.Simulation(t)
 	simulateDisks(t, 1, func(t *testing.T, c *diskCluster) {
 		c.start(c.newNode())
 		c.start(c.newNode())
@@ -380,6 +383,7 @@ func TestOnlyTheFollowerThatLagsMostIsGivenUp(t *testing.T) {
 }
 
 func TestIdleFollowerMakesRoomForACopyInTime(t *testing.T) {
+	suite.Simulation(t)
 	const diskBytes, copyBytes = 400 << 20, 19 << 20
 	simulateDisksOn(t, true, 1, func(t *testing.T, c *diskCluster) {
 		c.logLimit.Store(32 << 20)
@@ -445,6 +449,7 @@ func (c *diskCluster) saveWithHangs(n *node, slow, hanging int64) (end func()) {
 }
 
 func TestHangingCheckpointsDelayNoOther(t *testing.T) {
+	suite.Simulation(t)
 	for name, slow := range map[string]int64{"alone": 0, "after slow ones": maxHangingSaves} {
 		t.Run(name, func(t *testing.T) {
 			simulateDisksOn(t, false, 32, func(_ *testing.T, c *diskCluster) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/metasrv/metasrv/client/frontend"
 	"github.com/metasrv/metasrv/internal/devtools/membertest"
+	"github.com/metasrv/metasrv/internal/devtools/suite"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -109,6 +110,7 @@ func (c *sharedCluster) dropAndUndrop(meanwhile func()) {
 }
 
 func TestRegionWithoutItsNewestObjectsOpensWhenTheyAreBack(t *testing.T) {
+	suite.Simulation(t)
 	for name, fail := range map[string]func(c *sharedCluster, owner *node){
 		"the owner dies":                     func(c *sharedCluster, owner *node) { c.kill(owner) },
 		"the table is dropped and undropped": func(c *sharedCluster, _ *node) { c.dropAndUndrop(func() {}) },
