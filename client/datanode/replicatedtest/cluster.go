@@ -33,14 +33,15 @@ const (
 	lease             = time.Second
 	electionTimeout   = 50 * time.Millisecond
 	pollInterval      = 20 * time.Millisecond
-	// timeout limits each method of a Cluster. See timeoutAfter.
+	// timeout limits each method of a Cluster.
 	timeout = time.Minute
 	// maxProbation is how long metasrv may distrust a datanode after it has flapped.
 	maxProbation = 5 * time.Minute
 )
 
 // Cluster is a running database, which ends with its test. Its methods wait for their result, for
-// up to a minute. They report a failure with Fatal, so only the test's goroutine may call them.
+// up to a minute, or six if a datanode flaps. They report a failure with Fatal, so only the test's
+// goroutine may call them.
 type Cluster struct {
 	// Client is a frontend of the cluster. It is safe for concurrent use.
 	Client *replicated.Client
@@ -114,11 +115,16 @@ func (c *Cluster) must(action string, err error) {
 	if err == nil {
 		return
 	}
+	c.t.Fatalf("replicatedtest: %s: %s", action, c.explain(err))
+}
+
+// explain returns the text of err, and the problems that metasrv knows.
+func (c *Cluster) explain(err error) string {
 	var health *metasrvpb.GetHealthResponse
 	if c.Client != nil {
 		health, _ = c.admin().GetHealth(context.Background(), &metasrvpb.GetHealthRequest{}) // err matters more
 	}
-	c.t.Fatalf("replicatedtest: %s: %s", action, strings.Join(append([]string{err.Error()}, health.GetProblems()...), "\nstatus: "))
+	return strings.Join(append([]string{err.Error()}, health.GetProblems()...), "\nstatus: ")
 }
 
 // do calls f with a timeout, and ends the test if it fails.
@@ -130,28 +136,25 @@ func (c *Cluster) do(action string, f func(context.Context) error) {
 }
 
 // await calls check until it returns nil. It ends the test after the timeout, or as soon as a
-// datanode has ended by itself.
+// datanode has ended by itself. On a machine that stalls, datanodes seem to flap, so it also waits
+// for the end of their probation.
 func (c *Cluster) await(action string, check func(context.Context) error) {
 	c.t.Helper()
 	began := time.Now()
+	limit := timeout
 	for {
 		c.must(action, c.checkRunning())
 		err := check(context.Background())
 		if err == nil {
 			return
 		}
-		if time.Since(began) >= timeoutAfter(err) {
+		waited := time.Since(began)
+		if waited >= timeout/2 && limit == timeout && strings.Contains(c.explain(err), " flapping") {
+			limit += maxProbation
+		}
+		if waited >= limit {
 			c.must(action, errors.Join(context.DeadlineExceeded, err))
 		}
 		time.Sleep(pollInterval)
 	}
-}
-
-// timeoutAfter returns how long await may wait for the end of err. On a machine that stalls,
-// datanodes seem to flap, and their probation outlasts the usual timeout.
-func timeoutAfter(err error) time.Duration {
-	if strings.Contains(err.Error(), " is flapping: ") {
-		return timeout + maxProbation
-	}
-	return timeout
 }
