@@ -58,6 +58,7 @@ func exampleProblems() map[string][]health.Problem {
 		"LinksFail":   {health.LinksFail([]nodehealth.Link{{From: nodehealth.Caller{Node: 1}, To: 2}})},
 		"QueryBlocksWrites": {
 			health.QueryBlocksWrites(1, behindQuery(nodehealth.SlowQuery), true, false),
+			health.QueryBlocksWrites(1, behindQuery(nodehealth.SlowQuery), true, true),
 			health.QueryBlocksWrites(2, behindQuery(nodehealth.AbandonedQuery), true, false),
 			health.QueryBlocksWrites(1, behindQuery(nodehealth.AbandonedQuery), true, true),
 			health.QueryBlocksWrites(1, behindQuery(nodehealth.AbandonedQuery), false, false),

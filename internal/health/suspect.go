@@ -89,8 +89,11 @@ func QueryBlocksWrites(n uint64, f nodehealth.Finding, leads, isPaused bool) Pro
 	case !leads:
 		return p.run(fmt.Sprintf("The replica catches up when the query ends. To end it now, restart node %d once that is safe", f.Node),
 			fmt.Sprintf("metactl node ok-to-stop %d", f.Node))
+	case isPaused && f.Cause == nodehealth.SlowQuery:
+		return p.run("The writes go on when the query ends. Wait for that", cmdAwaitElection)
 	case isPaused:
-		return p.run(fmt.Sprintf("No replica takes over while failover is paused. To end the query now, restart node %d. Then wait", f.Node), cmdAwaitElection).
+		return p.advise("No replica takes over while failover is paused").
+			run(fmt.Sprintf("To end the query now, stop the clients that repeat it, and restart node %d. Then wait", f.Node), cmdAwaitElection).
 			inspect("What pauses failover", "metactl maintenance status")
 	case f.Cause == nodehealth.SlowQuery:
 		return p.run("The writes go on when the query ends. If you stop its caller, another replica takes over. Then wait", cmdAwaitElection)

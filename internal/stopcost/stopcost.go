@@ -253,13 +253,15 @@ func (k *nodeCheck) costFor(route *storagepb.RouteRecord, region *storagepb.Regi
 	if count := uint32(len(region.Replicas)); route.Replicas > 0 && count > route.Replicas && procedure.OfTable(c.View, metasrv.TableID(route.TableId)) != 0 {
 		left -= min(left, count-route.Replicas) // its surplus is about to be removed
 	}
+	// A replica behind a query may stop in any case, because that ends the query.
+	stopsWithoutQuery := func(r *storagepb.ReplicaRecord) bool { return matters(r) && !c.Fault(region, r).IsQuery() }
 	switch {
 	case c.AwaitsBuild(region): // it serves no request, and only a restart helps
 	case left == 0:
 		return "would have no working in-sync replica"
 	case left <= blocked:
 		return "would have only blocked in-sync replicas, which can't lead. " + nodehealth.LastNodeAdvice
-	case left <= blocked+behindQueries && !c.LeaderFault(region).IsQuery(): // otherwise only a restart helps
+	case left <= blocked+behindQueries && slices.ContainsFunc(region.Replicas, stopsWithoutQuery):
 		return "would have only in-sync replicas that wait behind queries, which can't lead"
 	case left < route.MinInSyncReplicas:
 		return "would be below the minimum of in-sync replicas"

@@ -153,6 +153,33 @@ func TestLastFreeReplicaTakesOverFromAbandonedQueries(t *testing.T) {
 	})
 }
 
+func TestOnlyFollowerWithoutAQueryMustNotStop(t *testing.T) {
+	simulate(t, 1, func(t *testing.T, c *cluster) {
+		c.count(1, nil)
+		leader, _ := c.rolesOfFirstRegion()
+		defer c.abandonQuery(c.ReadFromFollower)()
+		var requests sync.WaitGroup
+		defer requests.Wait()
+		requests.Go(func() {
+			if _, err := c.Read(t.Context(), "t", "patient", []byte("20s")); err != nil {
+				t.Error(err)
+			}
+		})
+		time.Sleep(time.Second)
+		requests.Go(func() { c.wantWriteWithin(20*time.Second, "2") })
+		c.awaitProblem("blocking_query", `key "patient"`)
+		c.awaitNotice(`key "careless"`)
+		for _, n := range c.nodes {
+			stop, err := c.Metasrv().Cluster().CheckStop(t.Context(), &metasrvpb.CheckStopRequest{NodeIds: []uint64{uint64(n.id)}})
+			c.must(err)
+			hasQuery := n == leader || strings.Contains(c.notices(), fmt.Sprintf("on node %d wait behind", n.id))
+			if stop.GetVerdict().GetOk() != hasQuery {
+				t.Errorf("node %d may stop: got %v, want %v", n.id, stop.GetVerdict(), hasQuery)
+			}
+		}
+	})
+}
+
 func TestAbandonedQueryOnAFollowerDelaysNoRequest(t *testing.T) {
 	simulate(t, 1, func(t *testing.T, c *cluster) {
 		c.requireInSync("t", 3)
