@@ -76,7 +76,6 @@ func forEachServingFault(t *testing.T, timeouts timeouts, test func(t *testing.T
 }
 
 func TestNodeThatCannotServeIsFailedOverAndNamed(t *testing.T) {
-	suite.Simulation(t)
 	forEachServingFault(t, noRepairs, func(t *testing.T, c *scenario, fault servingFault, n *datanode, regions []uint64) {
 		n.suffer(fault, regions[0])
 		if time.Sleep(maxOutage); fault == diskIsSlow || fault == filesAreSlow {

@@ -19,13 +19,11 @@ import (
 	"github.com/metasrv/metasrv/client/frontend"
 	"github.com/metasrv/metasrv/client/tablebackup"
 	"github.com/metasrv/metasrv/internal/devtools/storetest"
-	"github.com/metasrv/metasrv/internal/devtools/suite"
 	datanodepb "github.com/metasrv/metasrv/proto/metasrv/datanode/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 func TestBackupUnderFaultsFillsANewCluster(t *testing.T) {
-	suite.Simulation(t)
 	simulateBothKinds(t, 3, func(t *testing.T, c *cluster) {
 		counts := c.fillKeys("t")
 		c.delayAllLinks(40 * time.Millisecond)
