@@ -13,7 +13,7 @@ const (
 	// heldBackBytes is how much of a large key a scan reads before it returns the first row. Until
 	// then, it can start the key again.
 	heldBackBytes = 64 << 20
-	// maxKeyAttempts limits these starts, for a key that keeps changing.
+	// maxKeyAttempts limits how often a scan reads a key that keeps changing.
 	maxKeyAttempts = 3
 )
 
@@ -42,7 +42,7 @@ func (s *tableScan) yieldPagesOfKey(ctx context.Context, region metasrv.RegionID
 			return yielded, err
 		}
 		if page.GetSkippedRows() != position.GetRows() {
-			return yielded, ErrKeyChanged.With("a datanode of an earlier release can't go on within key %.100q; scan again from that key", key)
+			return yielded, ErrKeyChanged.With("a datanode of an earlier release can't resume within key %.100q; scan again from that key", key)
 		}
 		position = page.GetNext()
 		rows = append(rows, rowsOf(page.GetRows())...)

@@ -250,7 +250,7 @@ func (r *replica) CheckFiles() error { return datanode.CheckFileExists(r.path(sn
 // Drop implements datanode.Replica. storage.dropOrphans deletes the data once the folder is gone,
 // so that a crash leaves no half replica.
 func (r *replica) Drop() error {
-	if r.queries.slow.Load() > 0 { // metasrv repeats the instruction, and other ones get the worker
+	if r.queries.slow.Load() > 0 { // metasrv repeats the instruction, and the worker stays free meanwhile
 		return errSlowQuery(r.info.Region)
 	}
 	return r.Close()
