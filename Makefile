@@ -118,8 +118,8 @@ quick: check-fmt ## Vet, and test with -short the packages that the current chan
 test: ## Run the tests of all modules, except those of e2e, slow-e2e, scenarios, simulations and tsdb-tests (FIRST=n sets the base seed)
 	@$(call go-test,-suite test,-count=1)
 
-# An idle cluster with short leases needs up to a quarter of a processor. With too many of them at
-# once, heartbeats come too late, and datanodes seem to fail.
+# If too many clusters run in real time at once, their heartbeats come too late, and datanodes seem
+# to fail.
 FEW_AT_ONCE = -p $$(getconf _NPROCESSORS_ONLN) -parallel 4
 
 .PHONY: e2e
